@@ -4,6 +4,7 @@
 local belongings <const> = require "mycorrizal.util.session_resources"
 local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
+local own_libraries <const> = require "mycorrizal.util.own_libraries"
 local repl_locals <const> = require "mycorrizal.admin.repl_locals"
 local show <const> = require "mycorrizal.util.pretty_print"
 local task <const> = require "mycorrizal.task"
@@ -116,11 +117,13 @@ end
 local function new_env(self, node)
   local own = {
     os = tame_os(),
+    coroutine = coroutine, debug = debug, io = io, math = math, string = string, table = table, utf8 = utf8,
     node = node, mycel = node.mycel, cytoplasm = node.cytoplasm, nodosum = node.nodosum, hypha = node.hypha,
     jobs = node.jobs, traces = node.traces,
     myco = require "mycorrizal", task = require "mycorrizal.task", runtime = new_runtime(node), show = show.value,
     print = new_print(self), help = help, keep = new_keep(self),
   }
+  own_libraries(own)
   own._G = own
   return setmetatable(own, {
     __index = function(_, name)

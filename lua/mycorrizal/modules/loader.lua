@@ -9,6 +9,7 @@
 local core <const> = require "mycorrizal.core"
 local files <const> = require "mycorrizal.io.directory"
 local library <const> = require "mycorrizal.library_files"
+local own_libraries <const> = require "mycorrizal.util.own_libraries"
 local paths <const> = require "mycorrizal.io.path"
 local session_resources <const> = require "mycorrizal.util.session_resources"
 local text <const> = require "mycorrizal.text"
@@ -147,6 +148,7 @@ end
 local function new_env(name, folder, version)
   local env = { print = new_print(name) }
   for _, global in ipairs(GLOBALS) do env[global] = _G[global] end
+  own_libraries(env)
   local function exit() error("a module must not exit the process, because that would stop the node", 2) end
   env.os = setmetatable({ exit = exit }, { __index = os })
   env.load = function(chunk, title, mode, own) return load(chunk, title, mode, own or env) end

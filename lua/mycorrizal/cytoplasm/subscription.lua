@@ -88,7 +88,8 @@ function Call:__close()
   local item <const> = self.item
   if not item then return end
   finish_call(self)
-  if item.reply then item:respond_failure("the handler was cancelled, because its owner has stopped", "ECANCELED") end
+  if not item.reply or not core.is_open(self.feed.node.handle) then return end
+  item:respond_failure("the handler was cancelled, because its owner has stopped", "ECANCELED")
 end
 
 local function work(subscription)
@@ -110,7 +111,12 @@ function Subscription:serve() task.serve(self, has_work, work) end
 local function receive(feed, item)
   feed.last = feed.last + 1
   feed.queue[feed.last] = item
-  if feed.subscription then task.serve(feed.subscription, has_work, work) end
+  if item.reply then feed.has_had_requests = true else feed.has_had_messages = true end
+  if feed.subscription then
+    task.serve(feed.subscription, has_work, work)
+  elseif item.reply and feed.on_request then
+    feed.on_request()
+  end
 end
 
 local function note_gap(feed, missed, ended)
@@ -148,7 +154,7 @@ function M.attach(feed, handler, on_gap)
   feed.subscription = belongings.track(setmetatable({
     subject = feed.subject, group = feed.group, handler = handler, on_gap = on_gap, missed = feed.missed, feed = feed,
     call = setmetatable({ feed = feed }, Call), working = 0, allowance = math.huge, own_requests = 0,
-    traces = feed.node.traces,
+    node = feed.node, traces = feed.node.traces,
   }, Subscription))
   feed.subscription:serve()
   return feed.subscription

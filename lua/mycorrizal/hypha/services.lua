@@ -85,7 +85,7 @@ function M.advertise(node, name, options)
   local held, message, code = core.advertise(
     node.handle, name, address_of(node, options), options.version, table.concat(options.tags or {}, ","))
   if not held then return nil, message, code end
-  local self = belongings.track(setmetatable({ name = name, held = held, healthy = true }, Service))
+  local self = belongings.track(setmetatable({ node = node, name = name, held = held, healthy = true }, Service))
   if options.check then
     self:health(false)
     self.checking = handlers.start(self, watch, self, options.check, options.every or CHECK_EVERY)
@@ -110,6 +110,7 @@ function Service:close()
 end
 
 Service.__close = Service.close
+Service.on_node_close = Service.close ---@private
 
 local function read_offers(bytes)
   local offers = msgpack.unpack(bytes)
@@ -178,7 +179,7 @@ Watch.__close = Watch.close
 ---@return string? code
 function M.watch(node, name, handler, options)
   check_watch(options)
-  local self = setmetatable({ name = name, handler = handler, working = 0 }, Watch)
+  local self = setmetatable({ node = node, name = name, handler = handler, working = 0 }, Watch)
   local held, message, code = core.service_watch(node.handle, name, options and options.tag, function(bytes)
     self.latest = read_offers(bytes)
     task.serve(self, has_news, work)

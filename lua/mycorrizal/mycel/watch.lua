@@ -29,6 +29,7 @@ local TOKEN <const>, ANY_EPOCH <const> = "<I1i8I4i8i8", -1
 ---@class myco.watch
 ---@field prefix string Prefix of the watched keys.
 ---@field private handler fun(event: myco.watch.event)
+---@field private node myco.node
 ---@field private as_bytes boolean?
 ---@field private pages table[]
 ---@field private working integer
@@ -168,7 +169,7 @@ return function(methods)
   function Septum:watch(prefix, handler, options)
     check(options)
     local watch = setmetatable({ prefix = prefix or "", handler = handler, pages = {}, working = 0 }, Watch)
-    watch.as_bytes = options and options.bytes
+    watch.node, watch.as_bytes = self.node, options and options.bytes
     local from = options and options.from or "" ---@type string?
     local held, message, code
     if options and options.after then from, message, code = token_after(self, options.after) end

@@ -126,7 +126,7 @@ FailureWatch.__close = FailureWatch.close
 ---@return string? code
 function Node:on_failure(handler)
   if not handlers.is_callable(handler) then error("on_failure: the argument must be a function", 2) end
-  local watch <const> = setmetatable({ handler = handler }, FailureWatch)
+  local watch <const> = setmetatable({ node = self, handler = handler }, FailureWatch)
   local resource <const>, message <const>, code <const> = core.watch_failures(self.handle, function(failure)
     handlers.start(watch, handlers.notify, "on_failure", handler, failure)
   end)
@@ -165,6 +165,10 @@ function Node:close()
   if not self.owned then return nil, "only the program that opened this node can close it", "EDENIED" end
   task.shield(task.await, workers.drain, self.jobs)
   while next(self.writers) do (next(self.writers) --[[@as myco.writer]]):close() end
+  for _, resource in ipairs(session_resources.list_on_node(self)) do
+    if resource.on_node_close then resource:on_node_close() end
+  end
+  task.shield(task.yield) -- Cancelled tasks unwind, and on_lost handlers start, while the node is open.
   if not core.is_open(self.handle) then return true end
   if self.traces.on then task.shield(self.traces.stop, self.traces) end
   return task.shield(task.await, core.close, self.handle)

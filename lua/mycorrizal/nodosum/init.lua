@@ -40,6 +40,7 @@ Nodosum.__tostring = function() return "nodosum" end
 ---@field state myco.election_state Last known state of the election.
 ---@field private held userdata?
 ---@field private work myco.task? of on_gained
+---@field private has_resigned boolean?
 local Election <const> = {}
 compat.add_field_aliases("election.", Election)
 Election.__tostring = function(self) return ("election of %s"):format(self.name) end
@@ -51,6 +52,7 @@ local function start(resource, handler, state)
 end
 
 local function on_state(election, state)
+  if state.held and election.has_resigned then return end -- This was on its way from the node's thread.
   local before, handlers = election.state, election.handlers
   election.state = state
   if state.held then election.held_epoch = state.epoch end
@@ -99,7 +101,7 @@ function Nodosum:campaign(name, handlers, options)
   if type(handlers) ~= "table" then error("campaign: the handlers must be a table, such as { on_gained = fn }", 2) end
   check_handlers(handlers)
   check_campaign(options)
-  local election = setmetatable({ name = name, handlers = handlers, held_epoch = 0 }, Election)
+  local election = setmetatable({ node = self.node, name = name, handlers = handlers, held_epoch = 0 }, Election)
   election.state = { name = name, held = false, epoch = 0, leader = "" }
   local held, message, code = core.campaign(
     self.node.handle, name, options.priority, label_text(options.labels), text.optional_ms(options, "cooldown"),
@@ -114,8 +116,15 @@ function Election:resign()
   belongings.untrack(self)
   if self.work then self.work:cancel() end
   if self.held then core.release(self.held) end
-  self.work, self.held = nil, nil
+  self.work, self.held, self.has_resigned = nil, nil, true
   self.state = { name = self.name, held = false, epoch = self.state.epoch, leader = "" }
+end
+
+--- Reports a leadership as lost, and resigns.
+---@private
+function Election:on_node_close()
+  if self.state.held then on_state(self, { name = self.name, held = false, epoch = self.state.epoch, leader = "" }) end
+  self:resign()
 end
 
 --- An alias of `election:resign()`.
@@ -139,7 +148,7 @@ Observer.__tostring = function(self) return ("observer of %s"):format(self.name)
 ---@return string? message
 ---@return string? code
 function Nodosum:observe(name, handler)
-  local observer <const> = setmetatable({ name = name, handler = handler }, Observer)
+  local observer <const> = setmetatable({ node = self.node, name = name, handler = handler }, Observer)
   local held, message, code = core.observe(self.node.handle, name, function(state) start(observer, handler, state) end)
   if not held then return nil, message, code end
   observer.held = held

@@ -59,16 +59,23 @@ end
 Lock.close = Lock.unlock
 Lock.__close = Lock.unlock
 
-local function lost(lock, on_lost)
+local function lost(lock)
+  if lock.held and lock.on_lost then handlers.start(lock, handlers.notify, lock, lock.on_lost, lock) end
   lock.held = false
-  if on_lost then handlers.start(lock, handlers.notify, lock, on_lost, lock) end
+end
+
+--- Reports the lock as lost, and releases it.
+---@private
+function Lock:on_node_close()
+  lost(self)
+  self:unlock()
 end
 
 --- What the cluster says of it: first that it is held, or why not; then perhaps that it is lost.
-local function ask(lock, node, permits, wait_ms, try, on_lost, answer)
+local function ask(lock, node, permits, wait_ms, try, answer)
   local first = true
   local handle, message, code = core.lock(node.handle, lock.name, permits, try, wait_ms, function(state)
-    if not first then return lost(lock, on_lost) end
+    if not first then return lost(lock) end
     first = false
     lock.held, lock.epoch, lock.fence = state.held, state.epoch, state.fence
     answer(state)
@@ -108,10 +115,11 @@ function M.lock(node, name, permits, options)
   local wait = options and options.wait
   local try = wait ~= nil and text.duration_ms(wait) == 0
   local wait_ms = try and 0 or text.optional_ms(options, "wait")
-  local lock = setmetatable({ name = name, held = false, epoch = 0 }, Lock)
+  local lock = setmetatable({ node = node, name = name, held = false, epoch = 0 }, Lock)
+  lock.on_lost = options and options.on_lost
   -- whatever ends this call without a lock, a cancelled task included, gives it back
   local _ <close> = setmetatable({}, { __close = function() if not lock.held then lock:unlock() end end })
-  local state, message, code = task.await(ask, lock, node, permits, wait_ms, try, options and options.on_lost)
+  local state, message, code = task.await(ask, lock, node, permits, wait_ms, try)
   if not state then return nil, message, code end
   if not lock.held then return nil, ("lock %s: %s"):format(name, state.message), state.code end
   if permits == 1 then remember(node, lock) end

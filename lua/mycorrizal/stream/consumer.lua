@@ -211,7 +211,7 @@ end
 function M.open(stream, name, options, handler)
   check_consume_options(options)
   local consumer = setmetatable({
-    name = name, stream = stream, handler = handler, queue = {}, first = 1, last = 0, working = 0,
+    node = stream.node, name = name, stream = stream, handler = handler, queue = {}, first = 1, last = 0, working = 0,
     parallel = options.parallel or 1, ack_ms = options.ack and text.duration_ms(options.ack) or DEFAULT_ACK_TIMEOUT_MS,
   }, Consumer)
   session_resources.track(consumer)
@@ -266,5 +266,6 @@ function Consumer:close()
 end
 
 Consumer.__close = Consumer.close
+Consumer.on_node_close = Consumer.close ---@private
 
 return M

@@ -3,6 +3,7 @@
 local core <const> = require "mycorrizal.core"
 local node_module <const> = require "mycorrizal.node"
 local node_options <const> = require "mycorrizal.node.options"
+local session_resources <const> = require "mycorrizal.util.session_resources"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
@@ -77,7 +78,7 @@ function Cluster:advance(ms)
   return true
 end
 
---- Crashes a node, and cancels its running job handlers, which would have ended with its process.
+--- Crashes a node, and cancels its running handlers, which would have ended with its process.
 ---@param index integer
 ---@return true?
 ---@return string? message
@@ -86,6 +87,9 @@ function Cluster:crash(index)
   if not ok then return nil, message end
   local node <const> = self.nodes[index]
   for worker in pairs(node.jobs.workers) do worker.drain_ms = 0 end
+  for _, object in ipairs(session_resources.list_on_node(node)) do
+    if not object.on_node_close then object:close() end
+  end
   return node:close()
 end
 

@@ -135,6 +135,17 @@ function M.list(owner)
   return found
 end
 
+--- Returns the open resources whose field `node` is this node, and the tasks that run their handlers, oldest first.
+---@param node myco.node
+---@return table[]
+function M.list_on_node(node)
+  local found <const> = {}
+  for _, object in ipairs(M.list()) do
+    if rawget(rawget(object, "serves") or object, "node") == node then found[#found + 1] = object end
+  end
+  return found
+end
+
 --- Returns whether the object is a running handler, or was opened by one, that may outlast its owner.
 ---@param object table
 ---@param has_grace boolean False once the grace period is over.

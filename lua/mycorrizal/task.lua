@@ -6,6 +6,7 @@
 -- callback that it waits for.
 
 local belongings <const> = require "mycorrizal.util.session_resources"
+local cooldown <const> = require "mycorrizal.util.cooldown"
 local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
 local text <const> = require "mycorrizal.text"
@@ -25,6 +26,7 @@ local text <const> = require "mycorrizal.text"
 ---@field private on_cancel fun()?
 ---@field private cancelled string? why
 ---@field private joined boolean?
+---@field private aborted string? The message of the abort that ended it, or a task that it waited for.
 ---@field private shields integer
 ---@field private token table? of what it waits for
 ---@field private started_ms number? When the task was created, for `pulse tasks`.
@@ -64,6 +66,7 @@ end
 
 function resume(task, ...)
   if coroutine.status(task.co) ~= "suspended" then return end
+  if next(cooldown.calls_by_owner) and cooldown.postpone(resume, task, ...) then return end
   local before = current
   current = task
   arm(task)
@@ -189,6 +192,7 @@ local function take_outcome(task, results)
   local failure = task.failure
   if failure then
     task.status, task.error, task.traceback = "failed", failure.error, failure.traceback
+    task.aborted = task.aborted or failure.aborted
   elseif not raised then
     task.status, task.results = "done", table.pack(table.unpack(results, 2, results.n))
   elseif raised.cancelled or note_overrun(task) then
@@ -217,7 +221,10 @@ end
 local function body(task, fn, ...)
   local results = table.pack(xpcall(begin, on_raised, task, fn, ...))
   local aborted <const> = core.aborted[task.co]
-  if aborted then results = { false, { message = aborted:match "[^\n]*", traceback = aborted } } end
+  if aborted then
+    if not task.aborted and not task.guard then cooldown.begin() end
+    task.aborted, results = aborted, { false, { message = aborted:match "[^\n]*", traceback = aborted } }
+  end
   if not results[1] then cancel_children(task) end
   -- Yielding ends an abort, and keeps a series of handlers from holding the event loop.
   if (aborted or task.joined and core.is_loop_held()) and coroutine.isyieldable() then coroutine.yield() end
@@ -234,6 +241,10 @@ function end_hard(task, message)
   cancel_children(task)
   tell_end(task)
   if task.parent and task.parent.co == task.co then end_hard(task.parent, message) end
+end
+
+local function inherit_abort(ended)
+  if current and ended.status == "failed" and core.abort_caller(ended.aborted) then current.aborted = ended.aborted end
 end
 
 local function create(parent, guard, co)
@@ -274,6 +285,7 @@ function M.try(fn, ...)
   child.joined, current = true, child
   body(child, fn, ...)
   current = parent
+  if child.aborted then inherit_abort(child) end
   if child.status ~= "failed" then check_cancelled(parent) end -- A cancellation must not hide an error.
   return child
 end
@@ -281,9 +293,7 @@ end
 --- Starts a task without a parent. You can call task.start() outside a task.
 ---@param fn fun(...): ... The function to run. It receives the remaining arguments (`...`).
 ---@return myco.task
-function M.start(fn, ...)
-  return new(nil, nil, fn, ...)
-end
+function M.start(fn, ...) return new(nil, nil, fn, ...) end
 
 --- Calls work(owner) repeatedly for as long as has_work(owner) returns true. The calls run in tasks that have no
 --- parent. Call task.serve() whenever new work arrives. The number of running tasks is stored in `owner.working`.
@@ -354,6 +364,7 @@ function Task:join()
       return true
     end)
   end
+  if self.aborted then inherit_abort(self) end
   return self:result()
 end
 

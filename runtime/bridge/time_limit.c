@@ -29,6 +29,9 @@
 #define LIBRARY_ERRORS_MAX 3
 /* A node that shuts down this soon after an abort does not wait out the whole limit again. */
 #define RECENT_ABORT_NS (60 * UINT64_C(1000000000))
+/* Code that gets little CPU time, because the process is starved or the code waits in C functions,
+ * is aborted no sooner than this. */
+#define WAITING_TICKS_MIN (5000 / MYCO__WATCHDOG_TICK_MS)
 
 static const char aborted_key; /* In the registry */
 
@@ -70,16 +73,21 @@ static void mark_aborted(struct myco__lua_state *state, lua_State *L)
     store_abort_message(L);
 }
 
+static bool has_user_frame(lua_State *L, lua_State *coroutine)
+{
+    lua_Debug frame;
+    for (int level = 0; lua_getstack(coroutine, level, &frame); level++)
+        if (myco__code_kind(L, &frame) == MYCO__CODE_USER) return true;
+    return false;
+}
+
 /* Ends the abort of the coroutine at stack index 1 if the user's functions have all returned. */
 static void unmark_if_unwound(lua_State *L)
 {
     lua_State *coroutine = lua_tothread(L, 1);
     bool is_marked = push_abort_message(L, 1);
     lua_pop(L, 1);
-    if (!is_marked) return;
-    lua_Debug frame;
-    for (int level = 0; lua_getstack(coroutine, level, &frame); level++)
-        if (myco__code_kind(L, &frame) == MYCO__CODE_USER) return;
+    if (!is_marked || has_user_frame(L, coroutine)) return;
     lua_pushvalue(L, 1);
     lua_pushnil(L);
     store_abort_message(L);
@@ -127,6 +135,30 @@ static void continue_abort(struct myco__lua_state *state, lua_State *L, lua_Debu
     myco__raise_memory_error(L);
 }
 
+static bool is_loading_library(lua_State *L)
+{
+    lua_Debug frame;
+    for (int level = 0; lua_getstack(L, level, &frame); level++) {
+        if (myco__code_kind(L, &frame) == MYCO__CODE_USER) return false;
+        if (strcmp(frame.what, "main") == 0) return true;
+    }
+    return false;
+}
+
+static bool has_exceeded_limit(const struct myco__lua_state *state)
+{
+    const struct myco__time_limit *limit = &state->limit;
+    const struct myco__watchdog *watchdog = &state->watchdog;
+    unsigned ticks = limit->entry.charged_ticks;
+    if (limit->is_stopping && limit->last_abort_ns &&
+        uv_hrtime() - limit->last_abort_ns < RECENT_ABORT_NS)
+        return ticks >= watchdog->overdue_ticks;
+    uint64_t cpu_ticks = limit->entry.charged_cpu_ns / 1000000 / MYCO__WATCHDOG_TICK_MS;
+    return ticks >= watchdog->limit_ticks &&
+           (watchdog->overdue_ticks + cpu_ticks >= watchdog->limit_ticks ||
+               ticks >= WAITING_TICKS_MIN);
+}
+
 /* Charges the ticks since the last call to the entry. One call charges at most the time after which
  * an entry is overdue, so a long C function alone cannot cause an abort. */
 static void check_entry(struct myco__lua_state *state, lua_State *L, lua_Debug *event)
@@ -140,11 +172,12 @@ static void check_entry(struct myco__lua_state *state, lua_State *L, lua_Debug *
         return;
     }
     limit->entry.held_ticks += ticks;
+    uint64_t previous_cpu_ns = limit->entry.last_cpu_ns;
+    limit->entry.last_cpu_ns = myco_thread_cpu_ns();
+    if (is_loading_library(L)) return;
+    if (previous_cpu_ns) limit->entry.charged_cpu_ns += limit->entry.last_cpu_ns - previous_cpu_ns;
     limit->entry.charged_ticks += ticks < watchdog->overdue_ticks ? ticks : watchdog->overdue_ticks;
-    bool is_urgent = limit->is_stopping && limit->last_abort_ns &&
-                     uv_hrtime() - limit->last_abort_ns < RECENT_ABORT_NS;
-    if (limit->entry.charged_ticks >=
-        (is_urgent ? watchdog->overdue_ticks : watchdog->limit_ticks)) {
+    if (has_exceeded_limit(state)) {
         limit->entry.abort_reason = "the Lua code blocked the event loop for too long (node option "
                                     "lua_time): end its loop, or call task.yield() in it";
     } else if (limit->entry.held_ticks >= MYCO__WATCHDOG_REPORT_TICKS &&
@@ -288,8 +321,26 @@ static int push_is_loop_held(lua_State *L)
     return 1;
 }
 
+/* abort_caller(message): aborts the user's code in this coroutine, which has waited for an aborted
+ * task. Returns false if there is no such code. */
+static int abort_caller(lua_State *L)
+{
+    luaL_checktype(L, 1, LUA_TSTRING);
+    bool has_caller = has_user_frame(L, L);
+    if (has_caller) {
+        lua_pushthread(L);
+        lua_pushvalue(L, 1);
+        store_abort_message(L);
+        myco__watchdog_set_hook(&myco__state_of(L)->watchdog, L, 1);
+    }
+    lua_pushboolean(L, has_caller);
+    return 1;
+}
+
 void myco__time_limit_register(lua_State *L)
 {
+    lua_pushcfunction(L, abort_caller);
+    lua_setfield(L, -2, "abort_caller");
     lua_pushlightuserdata(L, myco__state_of(L));
     lua_pushcclosure(L, push_is_loop_held, 1);
     lua_setfield(L, -2, "is_loop_held");

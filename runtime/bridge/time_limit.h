@@ -13,6 +13,7 @@ struct myco__time_limit {
         bool has_message;         /* That abort's message is in the table of aborted coroutines */
         bool was_reported, was_resumed;
         unsigned held_ticks, charged_ticks;
+        uint64_t charged_cpu_ns, last_cpu_ns;   /* Thread CPU time, measured once it is overdue */
         unsigned library_steps, library_errors; /* Of library code during the abort */
     } entry;
     struct { /* The guarded task that is running */
@@ -40,7 +41,7 @@ void myco__time_limit_excuse(struct myco__lua_state *state);
  * it with the abort's message. */
 void myco__time_limit_explain(struct myco__lua_state *state, lua_State *L);
 int myco__lua_set_time_slice(lua_State *L); /* Implements guard(). */
-/* Adds is_loop_held() and the table `aborted` to the table on top of the stack. */
+/* Adds is_loop_held(), abort_caller() and the table `aborted` to the table on top of the stack. */
 void myco__time_limit_register(lua_State *L);
 
 /* Replaces the standard functions that must cooperate with the watchdog (watched_functions.c). */

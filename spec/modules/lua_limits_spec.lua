@@ -52,6 +52,9 @@ describe("the time limit of a node's Lua code", function()
   lazy_setup(function()
     start("--lua-time", "400ms")
     wait_for_script()
+    evaluate [[
+      require("mycorrizal.modules.supervisor").ABORTS_MAX = math.huge
+      require("mycorrizal.util.cooldown").COOLDOWN_MS = 1]]
   end)
   lazy_teardown(stop)
 

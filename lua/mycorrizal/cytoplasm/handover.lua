@@ -5,6 +5,7 @@
 -- the same subject and queue group. release() ends the feeds that nobody took.
 
 local core <const> = require "mycorrizal.core"
+local loop <const> = require "mycorrizal.io.loop"
 local session_resources <const> = require "mycorrizal.util.session_resources"
 local subscriptions <const> = require "mycorrizal.cytoplasm.subscription"
 local task <const> = require "mycorrizal.task"
@@ -23,6 +24,9 @@ local M <const> = {}
 ---@field last integer
 ---@field missed integer
 ---@field is_ending boolean? It is draining, or was disconnected.
+---@field has_had_requests boolean?
+---@field has_had_messages boolean? It has received a message that is not a request.
+---@field on_request fun()? Called when a request arrives while it has no subscription.
 
 ---@class myco.handover
 ---@field feeds myco.feed[]? The feeds without a subscription, or nil after release().
@@ -54,7 +58,10 @@ end
 ---@return myco.feed?
 function Handover:take(node, subject, group)
   for i, feed in ipairs(self.feeds or {}) do
-    if feed.node == node and feed.subject == subject and feed.group == group then return table.remove(self.feeds, i) end
+    if feed.node == node and feed.subject == subject and feed.group == group then
+      feed.on_request = nil
+      return table.remove(self.feeds, i)
+    end
   end
 end
 
@@ -93,14 +100,51 @@ local function reject(msg)
   if msg.reply then msg:respond_failure("the script that handled this subject has stopped", "EUNAVAILABLE") end
 end
 
+local function end_feed(feed)
+  local discarded = 0
+  local subscription <const> = subscriptions.attach(feed, function(msg)
+    if msg.reply then reject(msg) else discarded = discarded + 1 end
+  end)
+  session_resources.track(subscription, task.start(function()
+    subscription:drain()
+    if discarded == 0 then return end
+    core.note("lua", ("%s: discarded %d messages, because the script did not subscribe again")
+      :format(subscription, discarded))
+  end))
+end
+
+-- A feed that only serves requests ends, so that other nodes answer. Any other feed must stay, and fails its requests.
+local function turn_requests_away(handover, feed)
+  if not (handover.feeds and feed.on_request and feed.has_had_requests) then return end
+  if not feed.has_had_messages then
+    feed.on_request = nil
+    for i = #handover.feeds, 1, -1 do
+      if handover.feeds[i] == feed then table.remove(handover.feeds, i) end
+    end
+    return end_feed(feed)
+  end
+  local messages <const>, requests <const> = {}, {}
+  for i = feed.first, feed.last do table.insert(feed.queue[i].reply and requests or messages, feed.queue[i]) end
+  feed.queue, feed.first, feed.last = messages, 1, #messages
+  for _, request in ipairs(requests) do
+    reject(request)
+    core.handled(feed.held, 1)
+  end
+end
+
+--- Prepares for a long wait: messages stay queued, within the limits of their subscription, but requests do not.
+function Handover:refuse_requests()
+  for _, feed in ipairs(self.feeds) do
+    feed.on_request = function() loop.defer(turn_requests_away, self, feed) end
+    feed.on_request()
+  end
+end
+
 --- Ends the feeds that no subscription took. Their requests fail, instead of waiting for their timeout.
 function Handover:release()
   local feeds <const> = self.feeds or {}
   self.feeds, self.paused = nil, {}
-  for _, feed in ipairs(feeds) do
-    local subscription <const> = subscriptions.attach(feed, reject)
-    session_resources.track(subscription, task.start(subscription.drain, subscription))
-  end
+  for _, feed in ipairs(feeds) do end_feed(feed) end
 end
 
 return M

@@ -1,6 +1,8 @@
 -- mycorrizal.io.loop as scripts and modules see it: their timers are resources of their owner. The library's own timers
 -- are not, because each belongs to the task or object that waits for it.
 
+local cooldown <const> = require "mycorrizal.util.cooldown"
+local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
 local session_resources <const> = require "mycorrizal.util.session_resources"
 local task <const> = require "mycorrizal.task"
@@ -13,11 +15,20 @@ Timer.__index = Timer
 function Timer:close()
   session_resources.untrack(self)
   self.stop()
+  self.fn = nil
 end
 
 local function call(fn)
   local ok <const>, message <const> = xpcall(fn, debug.traceback)
-  if not ok then task.on_error(tostring(message)) end
+  if ok then return end
+  if message == core.aborted[true] then cooldown.begin() end
+  task.on_error(tostring(message))
+end
+
+local function fire(timer)
+  if not timer.fn or cooldown.postpone(fire, timer) then return end
+  session_resources.untrack(timer)
+  session_resources.run_as(timer, call, timer.fn)
 end
 
 --- Calls `fn` once after `ms`, unless the owner has ended. Returns a function that stops the timer.
@@ -26,10 +37,7 @@ end
 ---@return fun() stop
 function M.after(ms, fn)
   local timer <const> = setmetatable({ fn = fn }, Timer)
-  timer.stop = loop.after(ms, function()
-    session_resources.untrack(timer)
-    session_resources.run_as(timer, call, fn)
-  end)
+  timer.stop = loop.after(ms, function() fire(timer) end)
   session_resources.track(timer)
   return function() timer:close() end
 end

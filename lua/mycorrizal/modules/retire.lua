@@ -90,7 +90,7 @@ local function drain(running, run)
   wait_until_idle(workers)
   local _, subscriptions <const> = sources_of_work(run.owner, running.state_owner)
   running.state_owner.handover = begin_handover(running, run)
-  running.handover:pause(subscriptions, true)
+  running.handover:pause(subscriptions, not run.blocks_loop)
   wait_until_idle(subscriptions)
 end
 

@@ -16,9 +16,12 @@ local wait_for_wake <const> = require "mycorrizal.util.wait_for_wake"
 
 local M <const> = {}
 
+--- A run fails after this many aborts by the time limit, unless STABLE_AFTER_MS passes between two of them.
+M.ABORTS_MAX = 3
+
 local START_LIMIT_MS <const> = 10000
 local RESTART_FIRST_MS <const>, RESTART_MAX_MS <const> = 250, 60000
-local HOLD_MAX_MS <const> = 1000 -- Messages wait for a restart only if it is due this soon.
+local HOLD_MAX_MS <const> = 1000 -- Requests wait for a restart only if it is due this soon.
 local STABLE_AFTER_MS <const> = 60000
 local ERROR_EVENT_BURST <const>, ERROR_EVENT_INTERVAL_MS <const> = 200, 60000
 
@@ -39,6 +42,9 @@ local ERROR_EVENT_BURST <const>, ERROR_EVENT_INTERVAL_MS <const> = 200, 60000
 ---@field is_trial boolean The version is new, and an earlier one can replace it.
 ---@field handle table? Set once start() has succeeded.
 ---@field has_failed boolean?
+---@field abort_count integer?
+---@field last_abort_ms number?
+---@field blocks_loop boolean? It has failed because of its aborts, so it must not handle its queued messages.
 ---@field is_ending boolean?
 ---@field stopping myco.task?
 
@@ -100,7 +106,7 @@ local function fail(self, run, message, code)
   if run.is_ending or run.has_failed then return session_resources.run_as(run.owner, task.on_error, line) end
   run.has_failed = true
   wake(self)
-  if not run.handle then retirement.suspend(self, run) end
+  if not run.handle or run.blocks_loop then retirement.suspend(self, run) end
   if run.is_trial and not run.handle then return report_failed_reload(self, line) end
   core.report(line)
   self.status, self.run_error = "failed", first_line(message)
@@ -139,11 +145,23 @@ local function restart_if_memory_is_full(self, message)
   fail(self, run, "not enough memory in the node's Lua state, so the script is restarted to release its data")
 end
 
+local function restart_after_repeated_aborts(self, message)
+  local run <const>, now_ms <const> = self.run, loop.now_ms()
+  if not (run and message:find("blocked the event loop for too long", 1, true)) then return end
+  if run.is_ending or run.has_failed then return end
+  local is_repeated <const> = run.last_abort_ms and now_ms - run.last_abort_ms < STABLE_AFTER_MS
+  run.abort_count, run.last_abort_ms = is_repeated and run.abort_count + 1 or 1, now_ms
+  if run.abort_count < M.ABORTS_MAX then return end
+  run.blocks_loop = true
+  fail(self, run, ("its code was aborted %d times, most recently in %s"):format(run.abort_count, first_line(message)))
+end
+
 local function adopt(self, owner)
   owner.name, owner.handover = "module " .. self.name, self.handover
   owner.on_error = function(message)
     on_handler_error(self, message)
     restart_if_memory_is_full(self, message)
+    restart_after_repeated_aborts(self, message)
   end
   return owner
 end
@@ -255,7 +273,8 @@ local function recover(self, run)
   retirement.retire(self)
   local delay_ms <const> = self.proven and (run.is_trial and not run.handle and 0 or self.delays:next())
   self.due_ms = delay_ms and loop.now_ms() + delay_ms
-  if not delay_ms or delay_ms > HOLD_MAX_MS then end_handover(self) end
+  if not delay_ms then return end_handover(self) end
+  if delay_ms > HOLD_MAX_MS then self.handover:refuse_requests() end
 end
 
 local function on_due(self, run)

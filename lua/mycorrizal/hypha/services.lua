@@ -110,7 +110,9 @@ function Service:close()
 end
 
 Service.__close = Service.close
-Service.on_node_close = Service.close ---@private
+
+---@private
+function Service:on_node_close() self:close() end
 
 local function read_offers(bytes)
   local offers = msgpack.unpack(bytes)

@@ -266,6 +266,8 @@ function Consumer:close()
 end
 
 Consumer.__close = Consumer.close
-Consumer.on_node_close = Consumer.close ---@private
+
+---@private
+function Consumer:on_node_close() self:close() end
 
 return M

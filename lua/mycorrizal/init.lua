@@ -49,8 +49,10 @@ end
 ---@return any ... the results of `fn`
 function M.run(fn, ...)
   if task.current() then return fn(...) end
-  if running then error("cannot block here, because the event loop is already running: in a callback, use start() from "
-    .. "mycorrizal.task", 2) end
+  if running or loop.is_reserved then
+    error("cannot block here, because the event loop is already running: in a callback, use start() from "
+      .. "mycorrizal.task", 2)
+  end
   running = true
   local started = task.start(fn, ...)
   started.joined = true -- its error is raised here

@@ -97,6 +97,29 @@ local function open_name(value)
   return value ~= idle and value.is_closing and not value:is_closing() and name or nil
 end
 
+-- luv's own walk() takes every handle of the loop for one of its own, and crashes on those that C code has opened.
+function uv.walk(callback) ---@diagnostic disable-line: duplicate-set-field
+  local is_handle <const> = {}
+  for key, value in pairs(debug.getregistry()) do
+    local name <const> = math.type(key) == "integer" and open_name(value)
+    if name and name ~= "uv_req" then is_handle[value] = true end
+  end
+  for handle in pairs(is_handle) do callback(handle) end
+end
+
+--- Whether a node runs this loop.
+M.is_reserved = false
+
+--- Disables the functions of luv that would stop or crash the node that runs this loop.
+function M.reserve_for_node()
+  M.is_reserved = true
+  for _, name in ipairs { "loop_close", "run", "stop", "walk" } do
+    uv[name] = function()
+      error(("cannot call luv.%s(): the event loop belongs to the node; use mycorrizal.task"):format(name), 2)
+    end
+  end
+end
+
 --- The names of luv's handles and requests that are open, for specs: luv keeps them in the registry.
 ---@return string[]
 function M.open_handles()

@@ -62,6 +62,7 @@ return function(handle, options)
   local server, message, code = start_admin(self, options)
   if not server then return nil, message, code end
   self.discovery = discovery.start(self, sources)
+  loop.reserve_for_node() -- Until now, the file of a script may call myco.run().
   modules.start(self, wanted)
   return {
     admin = options.admin and server.listeners[1].address or "",

@@ -69,3 +69,19 @@ describe("a crash", function()
     end)
   end
 end)
+
+describe("a leader that closes its own node", function()
+  it("finishes on_gained, without its child tasks", function()
+    local node, result = testing.node(), nil
+    local lead, seen = endless_handler()
+    assert(node.nodosum:campaign("duty", { on_gained = function()
+      task.spawn(lead)
+      task.yield()
+      assert(node:close())
+      task.sleep "1ms"
+      result = seen
+    end }))
+    testing.eventually(function() return result end)
+    assert.is_false(result.is_running)
+  end)
+end)

@@ -120,9 +120,14 @@ function Election:resign()
   self.state = { name = self.name, held = false, epoch = self.state.epoch, leader = "" }
 end
 
---- Reports a leadership as lost, and resigns.
+--- Reports a leadership as lost, and resigns. If on_gained itself closes the node, only its child tasks are cancelled.
 ---@private
 function Election:on_node_close()
+  local closer <const> = task.current() --[[@as myco.task]]
+  if self.work and self.work.children[1] == closer then
+    for _, child in ipairs(closer.children) do child:cancel() end
+    self.work = nil
+  end
   if self.state.held then on_state(self, { name = self.name, held = false, epoch = self.state.epoch, leader = "" }) end
   self:resign()
 end

@@ -25,6 +25,14 @@ local function start(...)
   node = helper.start_node(folder, "--lease", "30s", "--script", helper.write(folder .. "/app.lua", SCRIPT), ...)
 end
 
+local function start_with_module()
+  folder = helper.new_folder()
+  assert(require("luv").fs_mkdir(folder .. "/app", 493))
+  helper.write(folder .. "/app/init.lua", (SCRIPT:gsub("^return {", "%0 name = 'app', doc = 'Runs code.',")))
+  local config <const> = helper.write(folder .. "/node.lua", ("return { modules = { %q } }"):format(folder .. "/app"))
+  node = helper.start_node(folder, "--lease", "30s", "--config", config)
+end
+
 local function stop()
   node.process:kill "sigkill"
   node.process:wait_end()
@@ -243,17 +251,19 @@ describe("the memory of a node's Lua state", function()
     end)
   end)
 
-  it("is recovered from a script that leaks", function()
-    start()
-    wait_for_script()
-    -- The library allocates these strings, so the limit is not reached in the script's own code.
-    assert.matches("not enough memory", request [[
-      leak = {}
-      local encode, bytes = require("mycorrizal.util.value").encode, { ("x"):rep(500000) }
-      while true do leak[#leak + 1] = encode(bytes) end]])
-    helper.wait_until("the restart", 30, function() return request "return leak == nil":find "^true" end)
-    assert.is_true(tonumber(evaluate "collectgarbage() return collectgarbage 'count' // 1") < 20000)
-  end)
+  for kind, start_node in pairs { script = start, module = start_with_module } do
+    it(("is recovered from a %s that leaks"):format(kind), function()
+      start_node()
+      wait_for_script()
+      -- The library allocates these strings, so the limit is not reached in the script's own code.
+      assert.matches("not enough memory", request [[
+        leak = {}
+        local encode, bytes = require("mycorrizal.util.value").encode, { ("x"):rep(500000) }
+        while true do leak[#leak + 1] = encode(bytes) end]])
+      helper.wait_until("the restart", 30, function() return request "return leak == nil":find "^true" end, "200ms")
+      assert.is_true(tonumber(evaluate "collectgarbage() return collectgarbage 'count' // 1") < 20000)
+    end)
+  end
 
   it("is recovered from a script whose task leaks", function()
     start()

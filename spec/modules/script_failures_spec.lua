@@ -95,6 +95,31 @@ describe("a script", function()
     assert.equal(3, await "node.modules.app.state and node.modules.app.state.count")
   end)
 
+  it("fails after several aborts of its timers", function()
+    open [[for _ = 1, 3 do require("mycorrizal.io.loop").after(1, spin) end]]
+    assert.matches("aborted 3 times", await "node.modules.app.error")
+  end)
+
+  it("is not restarted for passing on the error of other code that was aborted", function()
+    open()
+    local message <const> = request "spin()"
+    for _ = 1, 3 do assert.matches("too long", request(("error(%q)"):format(message))) end
+    assert.is_nil(eval "node.modules.app.error")
+  end)
+
+  it("cannot run, stop or inspect the node's event loop, and neither can a session", function()
+    open()
+    for _, name in ipairs { "walk", "stop", "run", "loop_close" } do
+      assert.matches("belongs to the node", eval(("select(2, pcall(require('luv').%s, type))"):format(name)))
+    end
+    assert.matches("already running", request [[
+      return task.await(function(callback)
+        return require("mycorrizal.io.loop").after(1, function()
+          callback(select(2, pcall(require("mycorrizal").run, tostring, "ran")))
+        end)
+      end)]])
+  end)
+
   it("is not aborted for time in which it did not run #unix_tools", function()
     open(nil, [[for _ = 1, 8 do os.execute "sleep 0.1" end]])
     assert.not_matches("too long", log())

@@ -135,20 +135,22 @@ end
 
 local function is_memory_error(message) return message and message:find("not enough memory", 1, true) end
 
--- Nothing records whose data fills the Lua state, so each script whose handler fails for that reason starts afresh.
+-- Nothing records whose data fills the Lua state, so each module whose handler fails for that reason starts afresh.
 local function restart_if_memory_is_full(self, message)
   local run <const> = self.run
-  if not (self.file and run and run.handle and is_memory_error(message)) then return end
+  if not (run and run.handle and is_memory_error(message)) then return end
   if run.is_ending or run.has_failed then return end
   collectgarbage()
   if not core.health().is_full then return end
-  fail(self, run, "not enough memory in the node's Lua state, so the script is restarted to release its data")
+  fail(self, run, "not enough memory in the node's Lua state, so the module is restarted to release its data")
 end
 
-local function restart_after_repeated_aborts(self, message)
+-- The message alone proves nothing, because a handler may pass on the error of another script.
+local function restart_after_repeated_aborts(self, owner, message)
   local run <const>, now_ms <const> = self.run, loop.now_ms()
   if not (run and message:find("blocked the event loop for too long", 1, true)) then return end
-  if run.is_ending or run.has_failed then return end
+  if run.is_ending or run.has_failed or (owner.unreported_aborts or 0) == 0 then return end
+  owner.unreported_aborts = owner.unreported_aborts - 1
   local is_repeated <const> = run.last_abort_ms and now_ms - run.last_abort_ms < STABLE_AFTER_MS
   run.abort_count, run.last_abort_ms = is_repeated and run.abort_count + 1 or 1, now_ms
   if run.abort_count < M.ABORTS_MAX then return end
@@ -161,7 +163,7 @@ local function adopt(self, owner)
   owner.on_error = function(message)
     on_handler_error(self, message)
     restart_if_memory_is_full(self, message)
-    restart_after_repeated_aborts(self, message)
+    restart_after_repeated_aborts(self, owner, message)
   end
   return owner
 end

@@ -16,6 +16,7 @@ M.calls_by_owner = {}
 function M.begin()
   local owner <const>, calls <const> = session_resources.owner_of(), {}
   if not owner or M.calls_by_owner[owner] then return end
+  owner.unreported_aborts = (owner.unreported_aborts or 0) + 1
   loop.after(M.COOLDOWN_MS, function()
     M.calls_by_owner[owner] = nil
     for _, call in ipairs(calls) do loop.defer(table.unpack(call, 1, call.n)) end

@@ -21,6 +21,7 @@ local RECHECK_FIRST_MS <const>, RECHECK_MAX_MS <const> = 2, 500
 ---@field name string
 ---@field on_error fun(message: string)? Receives the errors of its tasks and handlers.
 ---@field handover myco.handover? Holds the subscriptions of a script's previous version.
+---@field unreported_aborts integer? Counts the aborts of its code whose error has not reached `on_error`.
 local Owner <const> = { __tostring = function(self) return self.name end }
 
 local sequence_by_object <const> = setmetatable({}, { __mode = "k" }) -- All open resources, with or without an owner.

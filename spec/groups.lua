@@ -94,7 +94,9 @@ local groups <const> = {
   {
     name = "hosts", minutes = 2, about = "Hosts with ThreadSanitizer or their own libraries, and random deployments",
     covers = "runtime/node/ runtime/platform/ runtime/bridge/ runtime/test/hosts/ lua/mycorrizal/modules/",
-    tests = "c/host_tsan c/host_conflicts spec/modules/script_model_spec.lua spec/modules/lua_limits_spec.lua",
+    tests = [[
+      c/host_tsan c/host_conflicts spec/modules/script_model_spec.lua spec/modules/lua_limits_spec.lua
+      spec/modules/script_failures_spec.lua]],
   },
   {
     name = "core-only", minutes = 8, about = "A build with MYCO_CORE_ONLY, in a copy of the tree that has no modules",

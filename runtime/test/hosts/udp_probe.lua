@@ -1,4 +1,5 @@
--- The script that test_host_spawn.c runs in its node. It answers requests once its UDP port has received several datagrams.
+-- The script that test_host_spawn.c runs in its node. It answers requests once its UDP port has received several
+-- datagrams.
 local udp = require "mycorrizal.io.udp"
 
 return {

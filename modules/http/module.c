@@ -318,6 +318,12 @@ static int add_route(lua_State *L)
     return 1;
 }
 
+static int remove_route(lua_State *L)
+{
+    http_server_remove_route(check_inbox(L), (unsigned)luaL_checkinteger(L, 2));
+    return 0;
+}
+
 /* take(): returns the next event, or nothing: ("request", key, exchange), ("room", key) when output
  * may resume, ("gone", key) after a disconnect, ("message", key, bytes, is_text), or ("trouble",
  * text) for an error. `key` identifies the exchange for as long as it exists. */
@@ -394,8 +400,9 @@ static void register_metatable(lua_State *L, const char *name, const luaL_Reg *m
 int luaopen_http(lua_State *L)
 {
     static const luaL_Reg inbox_methods[] = {{"event", push_event_descriptor},
-        {"address", push_address}, {"route", add_route}, {"take", pop_event},
-        {"counts", push_stats}, {"close", close_inbox}, {"__gc", close_inbox}, {NULL, NULL}};
+        {"address", push_address}, {"route", add_route}, {"unroute", remove_route},
+        {"take", pop_event}, {"counts", push_stats}, {"close", close_inbox}, {"__gc", close_inbox},
+        {NULL, NULL}};
     static const luaL_Reg exchange_methods[] = {{"request", push_request},
         {"answer", send_response}, {"begin", begin_response}, {"upgrade", upgrade_to_websocket},
         {"took", consume_message}, {"send", send_chunk}, {"finish", finish_response},

@@ -69,13 +69,15 @@ bool http_server_add_route(struct http_server *server, struct http_route *route)
     return was_added;
 }
 
-static struct http_route *remove_routes(struct http_server *server, const struct http_inbox *inbox)
+/* Removes one route of the inbox, or all if `id` is 0. */
+static struct http_route *remove_routes(
+    struct http_server *server, const struct http_inbox *inbox, unsigned id)
 {
     struct http_route *removed = NULL;
     myco_mutex_lock(&server->lock);
     for (struct http_route **link = &server->routes; *link;) {
         struct http_route *route = *link;
-        if (route->inbox != inbox) {
+        if (route->inbox != inbox || (id && route->id != id)) {
             link = &route->next;
             continue;
         }
@@ -85,6 +87,12 @@ static struct http_route *remove_routes(struct http_server *server, const struct
     }
     myco_mutex_unlock(&server->lock);
     return removed;
+}
+
+void http_server_remove_route(struct http_inbox *inbox, unsigned id)
+{
+    struct http_route *route = remove_routes(inbox->server, inbox, id);
+    if (route) http_route_free(route);
 }
 
 static int admit_request(struct http_inbox *inbox, struct http_exchange *exchange)
@@ -219,7 +227,7 @@ static void stop_server(struct http_server *server)
 
 void http_server_close(struct http_server *server, struct http_inbox *inbox)
 {
-    for (struct http_route *route = remove_routes(server, inbox), *next; route; route = next) {
+    for (struct http_route *route = remove_routes(server, inbox, 0), *next; route; route = next) {
         next = route->next;
         http_route_free(route);
     }

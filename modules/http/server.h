@@ -29,6 +29,7 @@ void http_server_close(struct http_server *server, struct http_inbox *inbox);
 const char *http_server_address(const struct http_server *server);
 /* Takes ownership of `route`. Returns false if its path and method are already registered. */
 bool http_server_add_route(struct http_server *server, struct http_route *route);
+void http_server_remove_route(struct http_inbox *inbox, unsigned id);
 
 enum { HTTP_STATUS_MIN = 100, HTTP_STATUS_COUNT = 500 };
 

@@ -112,7 +112,8 @@ function M.node.lua_memory(report, node)
   local advice <const> = 'search the node\'s log for "not enough memory", and make that code retain less data'
   if lua.is_full then
     report("problem", ("the node's Lua code uses %s of its %s, so its handlers fail")
-      :format(format_bytes(lua.memory), format_bytes(lua.memory_max)), advice .. ". A restart releases the memory")
+      :format(format_bytes(lua.memory), format_bytes(lua.memory_max)), advice
+      .. ". A restart releases the memory, except for what a script's stop() returns as its state")
   else
     report("warning", ("the node's Lua code ran out of memory %d s ago"):format(lua.out_of_memory_ago_ms // 1000),
       advice)

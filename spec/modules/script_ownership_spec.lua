@@ -48,6 +48,32 @@ describe("a script", function()
 
   local function ask(subject) return node.cytoplasm:request(subject, "", { timeout = "20s" }) end
 
+  it("keeps a lock of start() until its last handler has ended", function()
+    open [[local lock = assert(node.nodosum:lock "door")
+      node.jobs:work("slow", function()
+        node.cytoplasm:publish("working", "")
+        task.sleep "3500ms" -- longer than the drain
+        node.cytoplasm:publish("held", tostring(lock.held))
+      end)]]
+    local seen <const> = {}
+    assert(node.cytoplasm:subscribe("*", function(message) seen[message.subject] = message.data end))
+    assert(node.jobs:push("slow", ""))
+    helper.wait_until("the job", 20, function() return seen.working end)
+    reload ""
+    assert.equal("true", helper.wait_until("the job's end", 20, function() return seen.held end))
+    assert(node.nodosum:lock("door", { wait = "20s" })):unlock()
+  end)
+
+  it("removes the routes that a failed version added to the server in its state", function()
+    local function add(path) return ("assert(state:route('GET', %q, function() end)) "):format(path) end
+    open('state = assert(require("mycorrizal.http").serve { listen = "127.0.0.1:0" }) ' .. add "/first", "return state")
+    reload("if not state.has_second then " .. add "/second" .. "state.has_second = true end", "return state")
+    write(add "/new" .. "error 'boom'", "return state")
+    await "node.modules.app.reload_error ~= nil"
+    reload(add "/new" .. "assert(not state:route('GET', '/first', print) and not state:route('GET', '/second', print))")
+    await "node.modules.app.reload_error == nil"
+  end)
+
   local function shorten_waits()
     eval [[require("mycorrizal.modules.retire").DRAIN_MS = 50
       require("mycorrizal.util.session_resources").GRACE_MS = 50]]

@@ -88,7 +88,8 @@ local function running_call()
 end
 
 --- Registers an object with a close() method, which the current owner calls when it ends. If the class has the field
---- `closes_first`, that method may wait, and may use the owner's other resources.
+--- `closes_first`, that method may wait, and may use the owner's other resources. With `closes_last`, the object
+--- stays open until the owner's running handlers have ended.
 ---@generic T: table
 ---@param object T
 ---@param ... table The object's parts: resources that stay with it if it moves to another owner.
@@ -161,8 +162,13 @@ end
 local function close_unused(owner, ending)
   local has_grace <const> = loop.now_ms() < ending.deadline_ms
   local objects, has_closed
+  local function is_needed(object)
+    for _, user in ipairs(object.closes_last and objects or { object }) do
+      if M.is_in_use(user, has_grace) then return true end
+    end
+  end
   local function close(object)
-    if ending.closed[object] or M.is_in_use(object, has_grace) then return end
+    if ending.closed[object] or is_needed(object) then return end
     ending.closed[object], has_closed = true, true -- A cancelled task stays open until it has ended.
     local ok <const>, raised <const> = pcall(object.close, object)
     if ok then return end

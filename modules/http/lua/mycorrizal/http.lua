@@ -100,6 +100,15 @@ local Server <const> = {}
 Server.__index = Server
 Server.__tostring = function(self) return "HTTP server on " .. self.address end
 
+local Route <const> = {}
+Route.__index = Route
+
+---@private
+function Route:close()
+  session_resources.untrack(self)
+  if not self.server.closed then self.server.native:unroute(self.id) end
+end
+
 -- Requests
 
 --- Parses a URL query string or URL-encoded form data into a table.
@@ -357,7 +366,9 @@ function Server:route(method, path, options, handler)
   if not self.native:route(id, method, path, size, text.duration_ms(route_options.patience or "30s") // 1 | 0) then
     return nil, ("the route %s %s already exists"):format(method, path), "EEXISTS"
   end
-  self.routes[id] = { handler = handler, pattern = pattern, names = names }
+  self.routes[id] = setmetatable({ server = self, id = id, handler = handler, pattern = pattern, names = names }, Route)
+  -- A route that a script adds to an earlier version's server must not outlast a failed start.
+  if session_resources.owner_of() ~= session_resources.owner_of(self) then session_resources.track(self.routes[id]) end
   return true
 end
 

@@ -93,12 +93,20 @@ static void unmark_if_unwound(lua_State *L)
     store_abort_message(L);
 }
 
+static int append_traceback(lua_State *L)
+{
+    luaL_traceback(L, L, lua_tostring(L, 1), 1);
+    return 1;
+}
+
+/* A hook has no call frame, so a large luaL_Buffer would mark the interrupted function's frame as
+ * having a variable to close, which corrupts its results. A C function has its own frame. */
 static void push_traceback(lua_State *L, const char *reason, lua_Debug *event)
 {
     lua_getinfo(L, "Sl", event);
-    luaL_traceback(
-        L, L, lua_pushfstring(L, "%s:%d: %s", event->short_src, event->currentline, reason), 0);
-    lua_remove(L, -2);
+    lua_pushcfunction(L, append_traceback);
+    lua_pushfstring(L, "%s:%d: %s", event->short_src, event->currentline, reason);
+    lua_call(L, 1, 1);
 }
 
 static void store_first_message(struct myco__lua_state *state, lua_State *L, lua_Debug *event)

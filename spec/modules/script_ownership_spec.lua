@@ -48,6 +48,20 @@ describe("a script", function()
 
   local function ask(subject) return node.cytoplasm:request(subject, "", { timeout = "20s" }) end
 
+  it("computes the same results after the watchdog has logged a long traceback", function()
+    open((([[local function slow(argument)
+        os.execute "sleep 1.3"
+        return true
+      end
+      local function NAME(depth)
+        if depth > 0 then return (NAME(depth - 1)) end
+        local _, missing = slow "stale"
+        return tostring(missing)
+      end
+      node.cytoplasm:subscribe("slow", function() return NAME(20) end)]]):gsub("NAME", ("f"):rep(100))))
+    assert.equal("nil", (assert(ask "slow")))
+  end)
+
   it("keeps a lock of start() until its last handler has ended", function()
     open [[local lock = assert(node.nodosum:lock "door")
       node.jobs:work("slow", function()

@@ -19,6 +19,7 @@ local text <const> = require "mycorrizal.text"
 ---@field traceback string? Stack trace of a task that failed.
 ---@field span myco.span? Current tracing span. See mycorrizal.traces.
 ---@field private co thread
+---@field package belongs_to table? See util/session_resources.lua.
 ---@field private parent myco.task?
 ---@field children myco.task[] The child tasks that are still running. Do not modify the list.
 ---@field private guard { ends_ms: number }?

@@ -27,6 +27,7 @@ local M <const> = {}
 ---@field package allowance number How many more messages it may handle. It is finite only during a reload.
 ---@field package own_requests integer Requests of its own script, which it handles regardless of `allowance`.
 ---@field package handover myco.handover?
+---@field package working integer The number of running handlers.
 local Subscription <const> = {}
 Subscription.__index = Subscription
 Subscription.__tostring = function(self) return ("subscription to %s"):format(self.subject) end
@@ -204,7 +205,7 @@ end
 local function is_in_handler(subscription)
   local running = task.current()
   while running and running.parent do running = running.parent end
-  return running and running.serves == subscription
+  return running and rawget(running, "serves") == subscription
 end
 
 local function drain(subscription, timeout_ms)

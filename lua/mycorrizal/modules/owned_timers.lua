@@ -35,6 +35,7 @@ end
 ---@param ms number
 ---@param fn fun()
 ---@return fun() stop
+---@diagnostic disable-next-line: duplicate-set-field
 function M.after(ms, fn)
   local timer <const> = setmetatable({ fn = fn }, Timer)
   timer.stop = loop.after(ms, function() fire(timer) end)
@@ -44,6 +45,7 @@ end
 
 --- Calls `fn` in a later event-loop iteration, unless the owner has ended.
 ---@param fn fun()
+---@diagnostic disable-next-line: duplicate-set-field
 function M.defer(fn) M.after(0, fn) end
 
 return M

@@ -74,7 +74,8 @@ end
 ---@param holder table?
 ---@return T
 function M.move(object, holder)
-  object.belongs_to, object.opened_by = holder or false, nil
+  rawset(object, "belongs_to", holder or false)
+  rawset(object, "opened_by", nil)
   local is_collectable <const> = getmetatable(object).__gc
   pinned[object] = holder and sequence_by_object[object] and not is_collectable or nil
   return object
@@ -98,8 +99,8 @@ function M.track(object, ...)
   last_sequence = last_sequence + 1
   sequence_by_object[object] = last_sequence
   local owner <const> = M.owner_of()
-  object.belongs_to = false
-  if owner then M.move(object, owner).opened_by = running_call() end
+  rawset(object, "belongs_to", false)
+  if owner then rawset(M.move(object, owner), "opened_by", running_call()) end
   for i = 1, select("#", ...) do M.move((select(i, ...)), object) end
   return object
 end
@@ -112,10 +113,9 @@ end
 
 --- Marks a new task as one that runs the handlers of `resource`. When the owner ends, such a task and what its handler
 --- has opened get a grace period, which is unlimited if the resource's class has the field `runs_to_completion`.
----@generic T: table
----@param task T
+---@param task any
 ---@param resource table? Ignored unless it is a resource.
----@return T
+---@return any task
 function M.serve_resource(task, resource)
   if M.is_resource(resource) then task.belongs_to, task.serves, task.opened_by = resource, resource, task end
   return task

@@ -14,7 +14,7 @@ return {
     commands = { { "scripts/interop deploy", tap = true, root = true } },
   },
   {
-    name = "sdk", minutes = 12, about = "The SDK with its Go module, in hosts and in a root with glibc 2.28",
+    name = "sdk", minutes = 10, about = "The SDK with its Go module, in hosts and in a root with glibc 2.28",
     covers = "scripts/sdk spec/sdk/ cmake/ runtime/sdk/",
     commands = { { "spec/sdk/run linux-x86_64", tap = true } },
   },

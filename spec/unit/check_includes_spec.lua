@@ -66,7 +66,8 @@ describe("the compiled core", function()
       count = count + 1
       levels[name] = count
     end
-    local script <const> = 'cd "$1/runtime/CMakeFiles/myco_core.dir" && for f in $2; do nm -APg "${f#*/}.o"; done'
+    local script <const> =
+      'cd "$1/runtime/CMakeFiles/myco_core.dir" && printf "%s.o\n" $2 | cut -d/ -f2- | xargs nm -APg'
     local sources <const> = helper.run_program { "find", "runtime/core", "-name", "*.c" }.out
     local result <const> = helper.run_program { "sh", "-c", script, "sh", helper.build, sources }
     assert.equal(0, result.status, result.err)

@@ -104,9 +104,10 @@ static int append_traceback(lua_State *L)
 static void push_traceback(lua_State *L, const char *reason, lua_Debug *event)
 {
     lua_getinfo(L, "Sl", event);
-    lua_pushcfunction(L, append_traceback);
     lua_pushfstring(L, "%s:%d: %s", event->short_src, event->currentline, reason);
-    lua_call(L, 1, 1);
+    lua_pushcfunction(L, append_traceback);
+    lua_pushvalue(L, -2);
+    lua_remove(L, lua_pcall(L, 1, 1, 0) == LUA_OK ? -2 : -1); /* The C stack may be full. */
 }
 
 static void store_first_message(struct myco__lua_state *state, lua_State *L, lua_Debug *event)

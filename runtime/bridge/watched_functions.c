@@ -11,6 +11,8 @@
 #include "sandbox/lua_values.h"
 
 #define SENTINEL_METATABLE "mycorrizal.sentinel"
+/* Errors are not caught deeper than this, because unwinding nested calls of pcall() is quadratic. */
+#define CATCH_DEPTH_MAX 5000
 
 static const char sentinels_key; /* In the registry, for a map from each table to its sentinel */
 
@@ -23,6 +25,8 @@ static struct myco__lua_state *state_of(lua_State *L)
 static int finish_protected_call(lua_State *L, int status, lua_KContext handler_count)
 {
     if (status != LUA_OK && status != LUA_YIELD) {
+        lua_Debug frame;
+        if (lua_getstack(L, CATCH_DEPTH_MAX, &frame)) return lua_error(L);
         if (status == LUA_ERRMEM) myco__time_limit_explain(state_of(L), L);
         lua_pushboolean(L, false);
         lua_replace(L, (int)handler_count + 1);

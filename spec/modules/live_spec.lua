@@ -128,7 +128,8 @@ describe("real records", function()
     sign_in "reader"
     local found = post("/definitions/try", {
       path = 'a.lua\nreturn { { "postgres-changes", connection = "none" }, function(made)\n'
-        .. 'if made.id == 2 then while true do end end made.new = true end, { "postgres", connection = "none", '
+        .. 'local function spin() while true do end end '
+        .. 'if made.id == 2 then xpcall(spin, spin) end made.new = true end, { "postgres", connection = "none", '
         .. 'table = "b" } }',
       given = { { id = 1 }, { id = 2 } },
     })

@@ -70,6 +70,7 @@ describe("the time limit of a node's Lua code", function()
     ["a loop"] = "spin()",
     ["pcall"] = "while true do pcall(spin) end",
     ["a tail call of pcall"] = "return pcall(spin)",
+    ["a recursion through pcall"] = "local function again() while true do pcall(again) end end again()",
     ["a message handler"] = "while true do xpcall(spin, spin) end",
     ["coroutine.resume"] = "while true do coroutine.resume(coroutine.create(spin)) end",
     ["two coroutines that alternate"] =

@@ -30,8 +30,9 @@ static void on_timeout(lua_State *L, lua_Debug *event)
     struct myco__transform *transform = myco__transform_of(L);
     if (transform->record_deadline_ns && uv_hrtime() < transform->record_deadline_ns) return;
     lua_sethook(L, on_timeout, LUA_MASKCOUNT, 1); /* Keeps interrupting even inside pcall(). */
-    luaL_error(L, "the function took too long: the limit is %d ms per batch",
-        (int)(transform->batch_timeout_ns / 1000000));
+    /* Only this error skips the handler of xpcall(), which no hook could interrupt. */
+    lua_pushliteral(L, "not enough memory");
+    lua_error(L);
 }
 
 static int init_sandbox(lua_State *L)
@@ -92,6 +93,11 @@ static const char *error_message(struct myco__transform *transform, int status, 
     if (status == LUA_ERRMEM && transform->pool.hit_limit) {
         snprintf(text, 64, "the function used more than %zu MiB of memory",
             transform->pool.max_bytes >> 20);
+        return text;
+    }
+    if (status == LUA_ERRMEM && lua_gethook(L) == on_timeout && lua_gethookcount(L) == 1) {
+        snprintf(text, 64, "the function took too long: the limit is %d ms per batch",
+            (int)(transform->batch_timeout_ns / 1000000));
         return text;
     }
     if (status == LUA_ERRMEM) return "out of memory";

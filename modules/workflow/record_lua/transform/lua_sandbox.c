@@ -30,6 +30,7 @@ static void on_timeout(lua_State *L, lua_Debug *event)
     struct myco__transform *transform = myco__transform_of(L);
     if (transform->record_deadline_ns && uv_hrtime() < transform->record_deadline_ns) return;
     lua_sethook(L, on_timeout, LUA_MASKCOUNT, 1); /* Keeps interrupting even inside pcall(). */
+    transform->has_timed_out = true;
     /* Only this error skips the handler of xpcall(), which no hook could interrupt. */
     lua_pushliteral(L, "not enough memory");
     lua_error(L);
@@ -95,7 +96,7 @@ static const char *error_message(struct myco__transform *transform, int status, 
             transform->pool.max_bytes >> 20);
         return text;
     }
-    if (status == LUA_ERRMEM && lua_gethook(L) == on_timeout && lua_gethookcount(L) == 1) {
+    if (status == LUA_ERRMEM && transform->has_timed_out) {
         snprintf(text, 64, "the function took too long: the limit is %d ms per batch",
             (int)(transform->batch_timeout_ns / 1000000));
         return text;
@@ -110,7 +111,7 @@ int myco__transform_pcall(
 {
     lua_State *L = transform->L;
     char text[64];
-    transform->pool.hit_limit = false;
+    transform->pool.hit_limit = transform->has_timed_out = false;
     lua_pushcfunction(L, work);
     lua_pushlightuserdata(L, data);
     int status = lua_pcall(L, 1, 0, 0);
@@ -165,7 +166,7 @@ void myco__transform_each_row(struct myco__transform *transform, int function,
     transform->record_deadline_ns = 0;
     myco__watchdog_arm(&transform->watchdog_entry, uv_hrtime() + transform->batch_timeout_ns);
     while (loop.next_row < batch->row_count) {
-        transform->pool.hit_limit = false;
+        transform->pool.hit_limit = transform->has_timed_out = false;
         lua_pushcfunction(L, transform_remaining_rows);
         lua_pushlightuserdata(L, &loop);
         int status = lua_pcall(L, 1, 0, 0);

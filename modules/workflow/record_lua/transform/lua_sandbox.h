@@ -25,6 +25,7 @@ struct myco__transform {
     struct myco__watchdog_entry watchdog_entry;
     uint64_t batch_timeout_ns;
     uint64_t record_deadline_ns; /* After the batch times out, when to stop this record; 0: now. */
+    bool has_timed_out; /* The memory error of the last call was raised by the time limit. */
 };
 
 /* Creates the sandbox. A `memory` or `batch_ms` of 0 selects the default limit. */

@@ -42,7 +42,7 @@ for _, thread in ipairs { false, true } do
         assert(a.cytoplasm:publish("stuck", ""))
         local draining <const> = task.spawn(subscription.drain, subscription,
           { timeout = code == "ETIMEDOUT" and "50ms" or "1m" })
-        task.sleep "10ms"
+        task.yield() -- The drain starts first.
         if code == "ECANCELED" then
           assert.equal("EBUSY", select(3, subscription:drain()))
           subscription:close()

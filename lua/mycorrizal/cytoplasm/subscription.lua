@@ -213,7 +213,10 @@ local function drain(subscription, timeout_ms)
   if not feed then return true end
   feed.is_ending = true
   local _ <close> = subscription
-  return task.await(core.drain_subscription, feed.held, timeout_ms)
+  local is_drained <const>, message <const>, code <const> = task.await(core.drain_subscription, feed.held, timeout_ms)
+  if is_drained then return is_drained end
+  -- A close that overtakes the start of the drain gives ECLOSED.
+  return nil, message, code == "ECLOSED" and not subscription.feed and "ECANCELED" or code
 end
 
 --- Ends the subscription without losing messages. It stops receiving new messages, and the call waits until the handler

@@ -173,8 +173,10 @@ local function describe_tables(handle)
     local name <const> = part.captured.name
     local columns <const>, message, code = handle.session:columns("select * from " .. sqlite_session.quote_name(name))
     if not columns then return nil, message, code end
-    handle.schemas = table_schema.with(handle.schemas, name,
-      { engine = "sqlite", table = name, key = {}, columns = describe.describe_columns(columns), is_partial = true })
+    handle.schemas = table_schema.with(handle.schemas, name, {
+      engine = "sqlite", table = name, key = {}, source_key = part.captured.keys,
+      columns = describe.describe_columns(columns), is_partial = true,
+    })
   end
   return true
 end

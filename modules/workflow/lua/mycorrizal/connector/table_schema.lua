@@ -49,6 +49,7 @@ local M <const> = {}
 ---@field table string? It is nil for records that are not change records.
 ---@field omitted table<string, true>? The fields of change records that a step may have removed or changed.
 ---@field key string[] The key columns in order. The list is empty for a table without a key.
+---@field source_key string[]? The key in the source, if a partial description has no `key`.
 ---@field unused_key string[]? The primary key of a table whose records are nevertheless those of a table without one.
 ---@field columns myco.table_schema.column[]
 ---@field member_types table<string, myco.parquet_type>? Overrides types in Parquet. See engine/member_types.lua.

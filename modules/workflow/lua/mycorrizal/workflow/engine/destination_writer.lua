@@ -13,6 +13,7 @@ local held_back_records <const> = require "mycorrizal.workflow.failures.held_bac
 local loop <const> = require "mycorrizal.io.loop"
 local position_history <const> = require "mycorrizal.workflow.engine.position_history"
 local read_ahead_limit <const> = require "mycorrizal.workflow.engine.read_ahead_limit"
+local row_order <const> = require "mycorrizal.workflow.failures.row_order"
 local task <const> = require "mycorrizal.task"
 local write_latency <const> = require "mycorrizal.workflow.engine.write_latency"
 
@@ -40,6 +41,7 @@ local CHECKPOINT_INTERVAL_MS <const> = 1000
 ---@field is_new boolean True if no position has ever been stored for this edge, as for a newly added destination.
 ---@field stops table<string, table> Positions at which batches must end, because a planned write ends there.
 ---@field rejections myco.workflow.rejection_index
+---@field order myco.workflow.row_order
 ---@field in_flight_bytes integer The size of the batch in flight, in bytes. See read_ahead_limit.lua.
 ---@field run table
 ---@field schema_flow myco.workflow.schema_flow?
@@ -62,7 +64,7 @@ function M.new(run, id, step)
     run = run, id = id, step = step, written = {}, durable = {}, ahead = {}, count = 0, failed = 0, took_ms = 0,
     waiting = 0, in_flight_bytes = 0, stored_ms = 0, stops = {}, latency = write_latency.new(),
   }, Edge)
-  self.rejections = held_back_records.new(self)
+  self.rejections, self.order = held_back_records.new(self), row_order.new(self)
   return self
 end
 
@@ -122,6 +124,7 @@ function Edge:open()
     if not positions then return nil, message, code end
   end
   self.rejections:rebuild()
+  self.order:rebuild()
   if side.stops then self.stops = side.stops(self.handle) end
   for partition, position in pairs(side.reached and side.reached(self.handle) or {}) do
     positions[partition] = position
@@ -220,9 +223,10 @@ function Edge:write(batch, range, store_failures)
   if range.only and not range.only[self] or is_already_written(self, range) then return true end
   -- A batch without `from` consists of failed records that are being retried. Skip it if it was already written.
   if not range.from and deep_equal(self.written[range.part], range.to) then return true end
-  if not self.step.side.positions then return write_batch(self, batch, range, store_failures) end
   local ok, message, code = self:await_write()
+  if ok then ok, message, code = self.order:admit(batch, range, store_failures) end
   if not ok then return nil, message, code end
+  if not self.step.side.positions then return write_batch(self, batch, range, store_failures) end
   if self.batch_copy and self.batch_copy:size() - batch:size() > SPARE_BYTES_MAX then self.batch_copy:shrink() end
   self.batch_copy = batch:copy(self.batch_copy)
   read_ahead_limit.set_in_flight(self, self.batch_copy:size())

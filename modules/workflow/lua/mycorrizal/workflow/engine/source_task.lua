@@ -8,6 +8,7 @@ local dead_letter_queue <const> = require "mycorrizal.workflow.failures.dead_let
 local loop <const> = require "mycorrizal.io.loop"
 local read_ahead_limit <const> = require "mycorrizal.workflow.engine.read_ahead_limit"
 local retry_failed_records <const> = require "mycorrizal.workflow.failures.retry_failed_records"
+local row_order <const> = require "mycorrizal.workflow.failures.row_order"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
@@ -43,7 +44,25 @@ end
 -- A reason must fit on one line of a log or status, so that access/record_quotes.lua can hide all of it.
 local function one_line(reason) return (reason:gsub("\n", " ")) end
 
+-- Returns the failures that one stored record can represent for all destinations. The edges store the others.
+local function shared_failures(run, source, range, failures)
+  local by_step <const>, shared <const> = {}, {}
+  if run.plan.failures == "stop" or failures[1].edge then return failures end
+  for _, failure in ipairs(failures) do
+    local list <const> = failure.step == source.step.name and shared or by_step[failure.step] or {}
+    list[#list + 1], by_step[failure.step] = failure, list ~= shared and list or nil
+  end
+  for step, list in pairs(by_step) do
+    local edges <const> = retry_failed_records.target_edges({ plan = run.plan, edges = source.edges }, { step = step })
+    for _, failure in ipairs(row_order.defer_failures(edges, range, list)) do shared[#shared + 1] = failure end
+  end
+  table.sort(shared, function(a, b) return a.row < b.row end)
+  return shared
+end
+
 local function store_failures(run, source, range, failures)
+  failures = shared_failures(run, source, range, failures)
+  if not failures[1] then return true end
   run.counts.failed = run.counts.failed + #failures
   for _, failure in ipairs(failures) do
     if failure.step == source.step.name then source.failed = source.failed + 1 end
@@ -72,6 +91,7 @@ local function process_batch(run, source, batch, partition, to)
   if sampling_cursor then run.options.tap:send_to_viewers(range.samples) end
   if not ok then return nil, message, code end
   source.positions[partition], source.unacked[partition] = to, true
+  if side.copy_states then source.last_range = range end
   return commit_positions(source)
 end
 
@@ -92,6 +112,8 @@ local function run_periodic_work(run, source)
   copy_progress.log_progress(source)
   local now_ms = loop.now_ms()
   if now_ms - source.checked_ms < CHECK_INTERVAL_MS then return true end
+  -- A retried change may belong in a shadow table, and only the first batch tells which copies are unfinished.
+  if source.step.side.copy_states and not source.last_range then return true end
   source.checked_ms = now_ms
   local ok, message, code = forget_deleted_partitions(source)
   if not ok then return nil, message, code end

@@ -44,7 +44,7 @@ function M.blocked_record_reason(holds)
     .. "failed"):format(table.concat(holds.fields, ", "), holds.key)
 end
 
-local STORE_KEY_PATTERN <const> = "^((.*)/" .. ("%d"):rep(16) .. ")/(%d+)"
+local STORE_KEY_PATTERN <const> = "^((.*)/" .. ("%d"):rep(16) .. "[_%d]*)/(%d+)"
 
 -- Splits a failed record's store key into batch, partition and row. One partition's batch IDs sort in input order.
 local function split_store_key(store_key)
@@ -77,8 +77,9 @@ function RejectionIndex:rebuild()
   local edge, run = self.edge, self.edge.run
   self.held, self.last_batches = {}, {}
   if not edge.record.holds_back then return end
-  dead_letter_queue.each_blocking_record(run.store, run.name, edge.id, function(store_key, holds)
-    index_record(self, store_key, holds)
+  dead_letter_queue.each_record_of(run.store, run.name, edge.id, function(store_key, record)
+    if not record.holds then return end
+    index_record(self, store_key, record.holds)
     track_last_batch(self, store_key)
   end)
   edge.record.holds_back = next(self.held) ~= nil or nil
@@ -130,6 +131,7 @@ local function store_rejected(self, rejected)
     end
   end
   if #unstored == 0 then return true end
+  edge.order:add_rejections(self.batch, self.range, unstored)
   local ok, message, code = true, nil, nil
   if blocks_others then ok, message, code = store_blocking_flag(self) end
   if ok then ok, message, code = self.store_failures(unstored) end

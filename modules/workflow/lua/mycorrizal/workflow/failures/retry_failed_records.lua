@@ -5,15 +5,18 @@
 --     positions "@again/orders"                      counts the requests; the runner polls it once per second
 --
 -- Records are replayed in batches in a partition of their own, so that a lost acknowledgement does not cause
--- duplicates. A record waits for the outcome of the previous record with the same key.
+-- duplicates. A record waits for the outcome of the previous record with the same key. A record that row_order.lua has
+-- only held back needs no request: it is replayed as soon as the records before it are gone.
 
 local batch_routing <const> = require "mycorrizal.workflow.engine.batch_routing"
 local core <const> = require "mycorrizal.core"
+local dead_letter_queue <const> = require "mycorrizal.workflow.failures.dead_letter_queue"
 local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local held_back_records <const> = require "mycorrizal.workflow.failures.held_back_records"
-local hive_partitions <const> = require "mycorrizal.connector.hive_partitions"
+local key_set <const> = require "mycorrizal.workflow.failures.key_set"
+local row_keys <const> = require "mycorrizal.workflow.failures.row_keys"
+local row_order <const> = require "mycorrizal.workflow.failures.row_order"
 local state_store <const> = require "mycorrizal.workflow.engine.state_store"
-local typed_json <const> = require "mycorrizal.connector.typed_json"
 
 local M <const> = {}
 
@@ -84,7 +87,7 @@ local function delete_failed_records(store, keys, workflows)
   local records, message, code = store.failed:get_many(keys)
   if not records then return nil, message, code end
   for _, record in pairs(records) do
-    if record.holds then workflows[record.workflow] = true end
+    if record.holds or record.row_keys then workflows[record.workflow] = true end
   end
   return store.failed:del_many(keys)
 end
@@ -101,8 +104,9 @@ function M.discard(store, keys) return process_in_chunks(store, keys, delete_fai
 local function find_pending(store, workflow, source)
   local pending_records = {}
   for key, record, version in store.failed:scan(workflow .. "/") do
-    if (record.again or record.holds) and record.source == source then
+    if (record.again or record.holds or record.row_keys) and record.source == source then
       record.key, record.version = key, version
+      record.is_requested, record.again = record.again, record.again or record.is_held
       pending_records[#pending_records + 1] = record
     end
   end
@@ -113,34 +117,13 @@ local function find_pending(store, workflow, source)
   return pending_records
 end
 
--- Parses failed records of one format into a batch, one row per record.
-local function parse_records(engine, records)
-  local format <const>, lines <const> = records[1].found or { format = "jsonl", options = {} }, {}
-  local has_types = false
-  for i, record in ipairs(records) do
-    lines[i], has_types = typed_json.join(record.record, record.types), has_types or record.types ~= nil
-  end
-  local parser, message, code = engine:parser(format.format, format.options)
-  if not parser then return nil, message, code end
-  local batch = engine:batch()
-  local ok
-  ok, message, code = batch:fill(table.concat(lines, "\n") .. "\n")
-  if ok then ok, message, code = parser:parse(batch, true) end
-  if ok and format.partitioned_path then
-    ok, message, code = hive_partitions.add_fields(engine, batch, format.partitioned_path)
-  end
-  if not ok then return nil, message, code end
-  if has_types then batch:restore_types() end
-  return batch
-end
-
 --- Parses a failed record into a batch, in the format in which its source read it.
 ---@param engine any
 ---@param record { record: string, found: table?, types: string? }
 ---@return myco.record.batch?
 ---@return string? message
 ---@return string? code
-function M.parse_record(engine, record) return parse_records(engine, { record }) end
+function M.parse_record(engine, record) return dead_letter_queue.parse_records(engine, { record }) end
 
 --- Returns the destinations to replay a failed record to: the one that rejected it, or all after the step that failed.
 ---@param run { plan: myco.workflow.plan, edges: myco.workflow.edge[] }
@@ -171,8 +154,8 @@ local function update_failure(store, record, failure)
   local _, message, code = store.failed:update(record.key, function(stored)
     if not stored then return nil end
     stored.again, stored.attempts = nil, (stored.attempts or 0) + 1
-    stored.reason, stored.step, stored.edge = failure.reason, failure.step or stored.step, failure.edge
-    stored.holds = failure.holds
+    stored.reason, stored.step, stored.edge = failure.reason, failure.step or stored.step, failure.edge or stored.edge
+    stored.holds, stored.is_held = failure.holds or stored.holds, failure.is_held
     return stored
   end)
   if code then return nil, message, code end
@@ -189,18 +172,32 @@ end
 
 -- Parses failed records into one batch, one row per record. Returns nil if they must be replayed one at a time.
 local function parse_group(engine, records)
-  local batch, message = parse_records(engine, records)
+  local batch, message = dead_letter_queue.parse_records(engine, records)
   if not records[2] then return batch, message end
   return batch and batch:count() + #batch:failures() == #records and batch or nil
 end
 
+-- Returns whether a failure keeps a record from one of `edges`, and not only from a branch that does not need it.
+local function is_on_the_way(run, failure, edges)
+  for edge in pairs(M.target_edges(run, failure)) do
+    if edges[edge] then return true end
+  end
+  return false
+end
+
 local function deliver_batch(run, source, batch, records, to)
+  local last_range <const> = source.last_range or {}
   local batch_range = {
     part = REPLAY_PARTITION, to = to, identity = source.step.name, only = M.target_edges(run, records[1]),
+    schemas = last_range.schemas, copy_states = last_range.copy_states,
+    splits_transaction = last_range.splits_transaction,
   }
   local ok, message, code = batch_routing.route_batch(source.route, batch, batch_range, function(failures)
     for _, failure in ipairs(failures) do
-      local updated, err, err_code = update_failure(run.store, records[failure.row or 1], failure)
+      local updated, err, err_code = true, nil, nil
+      if is_on_the_way(run, failure, batch_range.only) then
+        updated, err, err_code = update_failure(run.store, records[failure.row or 1], failure)
+      end
       if not updated then return nil, err, err_code end
     end
     return true
@@ -254,21 +251,43 @@ local function finish_last_replay(run, source, pending_records)
   return true
 end
 
-local function ordering_key(record)
-  local held_key = record.holds
-  return held_key and table.concat({ record.edge, held_key.key, table.unpack(held_key.fields) }, "\0")
+-- Returns the keys (key_set.lua) by which a record must keep its order with other failed records.
+local function ordering_keys(record)
+  local keys <const>, held_key <const> = {}, record.holds
+  for i, key in ipairs(record.row_keys or {}) do keys[i] = ("%s\n%s"):format(record.edge, key) end
+  keys[#keys + 1] = held_key and table.concat({ record.edge, held_key.key, table.unpack(held_key.fields) }, "\0")
+  return keys
+end
+
+-- Returns why a record must not be retried, or nil.
+local function refusal_of(run, source, record)
+  if record.is_outdated then return record.reason end
+  if (record.size or 0) > #record.record then
+    return "only the beginning of this record is stored: replace it with `pulse failed edit`, or discard it"
+  end
+  local edges <const> = M.target_edges(run, record)
+  if not next(edges) then return ("the workflow no longer has the destination %s"):format(record.edge or "") end
+  local is_untracked <const> = source.step.side.tells_changes and not record.row_keys and not record.holds
+  for edge in pairs(is_untracked and record.record:find '"_op":' and edges or {}) do
+    if row_keys.applies_changes(edge.step) then
+      return "this change may be outdated, because later changes of its row were not held back: discard it, and copy "
+        .. "the table again with `resync`"
+    end
+  end
+  return nil
 end
 
 ---@class myco.workflow.replay_group Records that are replayed in one batch.
 ---@field private size integer
----@field private keys table<string, true> The keys in the group. A later record with one of them must wait.
+---@field private keys myco.workflow.key_set The keys in the group. A later record with one of them must wait.
 
 -- Returns whether a record can be replayed with `group`: it needs the same path and format, and must be one line.
-local function can_join_group(group, record, key)
+local function can_join_group(group, record, keys)
   local first = group[1]
   if not first then return true end
-  return #group < CHUNK_RECORDS and group.size + #record.record <= REPLAY_BYTES_MAX and not (key and group.keys[key])
-    and first.step == record.step and first.edge == record.edge and deep_equal(first.found, record.found)
+  return #group < CHUNK_RECORDS and group.size + #record.record <= REPLAY_BYTES_MAX
+    and not group.keys:overlapping(keys)[1] and (first.edge or first.step) == (record.edge or record.step)
+    and first.edge == record.edge and deep_equal(first.found, record.found)
     and not (first.record .. record.record):find "[\r\n]"
 end
 
@@ -283,41 +302,50 @@ function M.replay_marked(run, source)
   if replay_counter == nil and code then return nil, message, code end
   if replay_counter == source.again then return true end
   -- `blocked_keys` holds the keys whose records must wait, because an earlier record with that key is still failed.
-  local pending_records, blocked_keys = find_pending(run.store, run.name, source.step.name), {}
-  local group = { size = 0, keys = {} } ---@type any
+  local pending_records, blocked_keys = find_pending(run.store, run.name, source.step.name), key_set.new()
+  local group = { size = 0, keys = key_set.new() } ---@type any
   local function flush_group()
     local records = group ---@type any
-    group = { size = 0, keys = {} }
+    group = { size = 0, keys = key_set.new() }
     if not records[1] then return true end
     local ok, err, err_code = replay_group(run, source, records)
     for _, record in ipairs(records) do
-      if not record.again and ordering_key(record) then blocked_keys[ordering_key(record)] = true end
+      if not record.again then blocked_keys:put(record, ordering_keys(record)) end
     end
     return ok, err, err_code
   end
   local ok = true ---@type any
   if source.again == nil then ok, message, code = finish_last_replay(run, source, pending_records) end
   local function add_record(record)
-    local key = ordering_key(record)
-    if record.again and not can_join_group(group, record, key) then
+    local keys <const> = ordering_keys(record)
+    if record.again and not can_join_group(group, record, keys) then
       local is_sent, err, err_code = flush_group()
       if not is_sent then return nil, err, err_code end
     end
-    if record.again and blocked_keys[key] then
-      local reason <const> = held_back_records.blocked_record_reason(record.holds)
-      return update_failure(run.store, record, { reason = reason, edge = record.edge, holds = record.holds })
-    elseif record.again then
+    local refusal <const> = record.again and refusal_of(run, source, record)
+    if record.again and not refusal and not blocked_keys:overlapping(keys)[1] then
       group[#group + 1], group.size = record, group.size + #record.record
+      group.keys:put(record, keys)
+      return true
     end
-    if key then (record.again and group.keys or blocked_keys)[key] = true end
-    return true
+    blocked_keys:put(record, keys)
+    if refusal then
+      run.options.log("warn", ("the failed record %s is not retried: see `pulse failed show`"):format(record.key))
+      return update_failure(run.store, record, { reason = refusal })
+    end
+    if not record.is_requested or not record.again then return true end
+    local reason <const> = record.holds and held_back_records.blocked_record_reason(record.holds) or row_order.HELD_BACK
+    return update_failure(run.store, record, { reason = reason, is_held = not record.holds or nil })
   end
   for _, record in ipairs(pending_records) do
     if ok and not record.is_done then ok, message, code = add_record(record) end
   end
   if ok then ok, message, code = flush_group() end
   if not ok then return nil, message, code end
-  for _, edge in ipairs(source.edges) do edge.rejections:rebuild() end
+  for _, edge in ipairs(source.edges) do
+    edge.rejections:rebuild()
+    edge.order:rebuild()
+  end
   source.again = replay_counter -- Mark this replay as done last, so that an error makes the next call repeat it.
   return true
 end

@@ -42,6 +42,12 @@ local function order_column_has_nulls(handle)
   return sql_reader.exists(handle.session, handle.query.from, quote_column(handle.options.by) .. " <=> null")
 end
 
+local function count_ties(handle, key)
+  local order <const> = handle.query.order
+  return sql_reader.count(handle.session, handle.query.from,
+    ("%s = %s and %s"):format(order[1], key[1], columns.key_condition(order, "<=", key)))
+end
+
 local function describe_columns(column_set)
   local described <const> = {}
   for _, name in ipairs(column_set.names) do
@@ -159,5 +165,5 @@ end
 return sql_reader.source {
   connection = connection_options, options = OPTIONS, margin_min = LATE_ROW_MARGIN_MIN_S, open_session = open_session,
   prepare = prepare_query, sample = sample_max_and_open_transactions, page = read_page, highest = find_highest_key,
-  has_nulls = order_column_has_nulls,
+  has_nulls = order_column_has_nulls, count_ties = count_ties,
 }

@@ -55,6 +55,12 @@ local function has_null_in_by_column(handle)
   return sql_reader.exists(handle.session, handle.rows.from, handle.session:quote_name(handle.options.by) .. " is null")
 end
 
+local function count_ties(handle, key)
+  local session <const> = handle.session
+  return sql_reader.count(session, handle.rows.from, ("%s = %s and %s"):format(session:quote_name(handle.options.by),
+    session:quote_text(key[1]), paging.key_condition(session, handle.rows.order, "<=", key)))
+end
+
 local function prepare_query(handle)
   local session, options = handle.session, handle.options
   local from_clause, keys, code = columns.from_clause(session, options)
@@ -174,6 +180,7 @@ end
 local source <const> = sql_reader.source {
   connection = connection_options, options = OPTIONS, open_session = open_session, prepare = prepare_query,
   sample = sample_watermark, page = read_page, highest = find_highest_key, has_nulls = has_null_in_by_column,
+  count_ties = count_ties,
 }
 
 -- Returns the position from which the rows with `by` >= `time_ms` are read. The column `by` must hold times.

@@ -224,6 +224,13 @@ local function has_nulls(handle)
   return sql_reader.exists(handle.session, handle.query.from, handle.query.order[1] .. " is null")
 end
 
+local function count_ties(handle, key)
+  local ok <const>, message, code = check_rowids_unchanged(handle, key)
+  if not ok then return nil, message, code end
+  return sql_reader.count(handle.session, handle.query.from,
+    ("%s = %s and %s"):format(handle.query.order[1], key[1], key_condition(handle.query, "<=", key)))
+end
+
 -- Returns the value of the column `by` up to which rows may be read. Queries the table only if the database changed.
 local function poll_read_limit(handle)
   local version, message, code = handle.session:query("pragma data_version")
@@ -242,6 +249,7 @@ end
 return sql_reader.source {
   connection = require "connectors.sqlite.connection_options", options = OPTIONS, near = "machine",
   prepare = prepare_query, page = read_page, highest = find_highest_key, has_nulls = has_nulls, poll = poll_read_limit,
+  count_ties = count_ties,
   open_session = function(path, options) return sqlite_session.open(path, options.patience, "read") end,
   sample = function(handle) return { largest = handle.largest } end,
   due_ms = function(handle) return not handle.query.latest_rowid_sql and handle.watermark:due_ms() or nil end,

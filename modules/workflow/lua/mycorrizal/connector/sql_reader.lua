@@ -29,10 +29,11 @@ M.NO_KEY = "cannot identify rows without a primary key: set `key` to columns tha
 ---@field prepare fun(handle: table): true?, string?, string? Examines the table or the query in a new session,
 --- and sets `handle.schemas`.
 ---@field sample fun(handle: table): table?, string?, string? Queries what watermark.lua needs to tell what is readable.
----@field page function This function and the next four are those of myco.workflow.rows.database, with the handle as
+---@field page function This function and the next five are those of myco.workflow.rows.database, with the handle as
 --- their first argument.
 ---@field highest function
 ---@field has_nulls function
+---@field count_ties function?
 ---@field poll function? (default: that of the watermark)
 ---@field due_ms function? (default: that of the watermark)
 
@@ -56,6 +57,17 @@ M.NO_KEY = "cannot identify rows without a primary key: set `key` to columns tha
 function M.exists(session, from, condition)
   local rows <const>, message, code = session:query(("select 1 from %s where %s limit 1"):format(from, condition))
   return rows and rows[1] ~= nil, message, code
+end
+
+---@param session any
+---@param from string
+---@param condition string
+---@return integer?
+---@return string? message
+---@return string? code
+function M.count(session, from, condition)
+  local rows <const>, message, code = session:query(("select count(*) from %s where %s"):format(from, condition))
+  return rows and math.tointeger(tonumber(rows[1][1])), message, code
 end
 
 --- Fails if a key column contains NULL. Every comparison with NULL is false, so such a row would be skipped.
@@ -114,6 +126,7 @@ local function open_source(driver, options, context)
     bind_handle(driver.sample))
   handle.source, message, code = sql_source.new(options, context, handle.batch, {
     page = bind_handle(driver.page), highest = bind_handle(driver.highest), has_nulls = bind_handle(driver.has_nulls),
+    count_ties = bind_handle(driver.count_ties),
     poll = bind_handle(driver.poll) or function() return handle.watermark:poll() end,
     due_ms = bind_handle(driver.due_ms) or function() return handle.watermark:due_ms() end,
   })

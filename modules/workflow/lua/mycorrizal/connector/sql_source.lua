@@ -4,6 +4,7 @@
 local core <const> = require "mycorrizal.core"
 local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local loop <const> = require "mycorrizal.io.loop"
+local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 
@@ -12,6 +13,10 @@ local M <const> = {}
 local PART_NAME <const> = "rows"
 local NULL_CHECK_INTERVAL_MS <const> = 60000
 local NULL_CHECK_PAUSE_FACTOR <const> = 10000 -- A check may scan the table, so a slow one is repeated rarely.
+local TIES_CHECK_PAUSE_FACTOR <const> = 1000 -- The same, while there are no new rows to read.
+
+local TIES_REMEDY <const> = "set `by` to a column that increases with every row, or use a `query` that selects only "
+  .. "the values of %s that can get no more rows"
 
 M.OPTIONS = {
   table = { type = "string", essential = true, doc = "table or view to read; a view requires `key`" },
@@ -30,6 +35,7 @@ M.OPTIONS = {
 ---@class myco.workflow.rows.position How far the source has read, in `by` order or in one scan of all rows.
 ---@field offset integer the number of rows before the position
 ---@field key any[]? the key of the last row that was read
+---@field ties integer? The number of rows that were read with the `by` value of `key`, if that is known.
 ---@field of string the table or query, and the `by` column, that the position belongs to
 ---@field round integer? Counts the scans of all rows; it increases when reading restarts from the first row.
 ---@field done boolean? True if this scan has read all rows.
@@ -41,6 +47,7 @@ M.OPTIONS = {
 ---@field highest fun(): any[]|false|nil, string?, string? Returns the highest key, or false if there are no rows.
 ---@field poll (fun(): any, string?, string?)? Returns the highest `by` value that is safe to read, or nil if unchanged.
 ---@field has_nulls (fun(): boolean?, string?, string?)? Returns whether some row has NULL in the `by` column.
+---@field count_ties (fun(key: any[]): integer?, string?, string?)? Counts the rows up to a key that have its `by` value.
 ---@field due_ms (fun(): number?)? Returns the time until poll() should be called again, or nil if no rows are pending.
 
 ---@class myco.workflow.rows
@@ -55,6 +62,8 @@ M.OPTIONS = {
 ---@field private is_last boolean? True if the source ends once it has read up to `bound`, or has finished this scan.
 ---@field private has_moved boolean? True if the position changed without reading rows, and has yet to be reported.
 ---@field private null_check_ms number? The time of the next check for rows without a `by` value.
+---@field private ties_check_ms number? The time of the next check for skipped rows, unless there are new rows.
+---@field private has_warned_of_dates boolean?
 ---@field private density number? The number of rows per unit of the `by` column in the last page.
 local RowReader <const> = {}
 RowReader.__index = RowReader
@@ -161,13 +170,17 @@ end
 ---@return table<string, myco.workflow.rows.position>
 function RowReader:behind(key) return { [PART_NAME] = { offset = 0, key = key, of = self.at.of } } end
 
--- Converts a numeric or time value of the `by` column to a number. The value may be a quoted or hexadecimal SQL
--- literal.
+-- Returns a value of the `by` column as text. The value may be a quoted or hexadecimal SQL literal.
+local function to_text(value)
+  local digits <const> = tostring(value):match "x'(%x+)'$"
+  return digits and digits:gsub("..", function(byte) return string.char(tonumber(byte, 16)) end)
+    or tostring(value):match "^'?(.-)'?$"
+end
+
+-- Converts a numeric or time value of the `by` column to a number.
 local function to_number(value)
   if value == nil then return nil end
-  local digits <const> = tostring(value):match "x'(%x+)'$"
-  local key_text <const> = digits and digits:gsub("..", function(byte) return string.char(tonumber(byte, 16)) end)
-    or tostring(value):match "^'?(.-)'?$"
+  local key_text <const> = to_text(value)
   return tonumber(key_text) or text.read_time(key_text)
 end
 
@@ -187,6 +200,45 @@ function RowReader:lag()
   return math.tointeger(math.max(0, (bound_value - last_read_value) * self.density + 0.5) // 1)
 end
 
+-- Returns whether rows can have the same `by` value, and are then ordered by further columns.
+local function can_tie(self, key) return self.options.by and self.database.count_ties and key and key[2] ~= nil end
+
+-- Returns the number of rows with the `by` value of `key` that have been read, including the page in the batch.
+local function ties_after_page(self, key, row_count)
+  local values <const> = self.batch:keyed { self.options.by }
+  local is_same_value <const> = self.at.key and to_text(self.at.key[1]):lower() == to_text(key[1]):lower()
+  if is_same_value then return self.at.ties and self.at.ties + row_count end
+  local row, last_value = row_count, nil
+  while row > 0 and (values[row] or last_value) == (last_value or values[row]) do -- A failed row has no value.
+    row, last_value = row - 1, last_value or values[row]
+  end
+  return row_count - row
+end
+
+-- A count cannot reveal a skipped row if another row has been deleted or updated, which is likely within a day.
+local function warn_of_dates(self, key)
+  if self.has_warned_of_dates or not to_text(key[1]):find "^%d%d%d%d%-%d%d%-%d%d$" then return end
+  self.has_warned_of_dates = true
+  self.context.log("warn", ("the column %s holds dates, so rows that are written later on the same day can be "
+    .. "missed: " .. TIES_REMEDY):format(self.options.by, self.options.by))
+end
+
+-- Fails if new rows have the last `by` value that was read, but sort before the position, so that no page has them.
+local function check_ties(self, has_new_rows)
+  local position <const>, started_ms <const> = self.at, loop.now_ms()
+  if not can_tie(self, position.key) or not has_new_rows and started_ms < (self.ties_check_ms or 0) then return true end
+  local count <const>, message, code = self.database.count_ties(position.key)
+  if not count then return nil, message, code end
+  self.ties_check_ms = started_ms + TIES_CHECK_PAUSE_FACTOR * (loop.now_ms() - started_ms)
+  if position.ties and count > position.ties then
+    return nil, ("%d new rows have the same value in the column %s as rows that were already read, and would be "
+      .. "skipped: " .. TIES_REMEDY .. ". Then use --from start"):format(
+      count - position.ties, self.options.by, self.options.by), "EINVAL"
+  end
+  if count ~= position.ties then self.at, self.has_moved = merge_tables(position, { ties = count }), true end
+  return true
+end
+
 -- Reads the next page into the batch, and returns the number of its rows.
 local function read_page(self)
   local stop_position, position = self.stops[1], self.at
@@ -198,7 +250,9 @@ local function read_page(self)
   end
   if row_count == 0 then return 0 end
   if self.options.by then update_row_density(self, position.key, key, row_count) end
-  self.at = { offset = position.offset + row_count, key = key, round = position.round, of = position.of }
+  local ties <const> = can_tie(self, key) and ties_after_page(self, key, row_count) or nil
+  if ties then warn_of_dates(self, key) end
+  self.at = { offset = position.offset + row_count, key = key, ties = ties, round = position.round, of = position.of }
   return row_count
 end
 
@@ -253,6 +307,7 @@ local function wait_for_new_rows(self)
     if not ok then return nil, message, code end
     local upper_bound
     upper_bound, message, code = database.poll()
+    if not message then ok, message, code = check_ties(self, upper_bound ~= nil) end
     if message then return nil, message, code end
     local due_ms = database.due_ms()
     self.bound, self.is_last = upper_bound, is_once and (upper_bound ~= nil or due_ms == nil)

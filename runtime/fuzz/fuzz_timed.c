@@ -36,13 +36,10 @@ static void check(const struct myco_timed_outcome *outcome)
 static void use(
     struct myco_due_index *due_index, struct myco_slice key, const struct myco_timed_record *timed)
 {
-    const struct myco_due_index_item *item;
-    myco_due_index_put(due_index, key, timed, 1);
-    for (unsigned i = 0; (item = myco_due_index_pop_due(due_index, world.now_ms)); i++) {
+    myco_due_index_put(due_index, key, timed, 1, 0);
+    for (unsigned i = 0; myco_due_index_pop_due(due_index, world.now_ms); i++)
         MYCO_ASSERT(i == 0); /* then a second later */
-        if (item->kind == MYCO_TIMED_JOB) myco_due_index_mark_ready(due_index, item);
-    }
-    myco_due_index_take_job(due_index, myco_timed_queue_name(key), world.now_ms);
+    myco_due_index_next_job(due_index, myco_timed_queue_name(key));
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t size)
@@ -57,7 +54,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t size)
     struct myco_buf again = {0};
     if (in.failed) return 0;
     bool is = myco_timed_read(record, &timed);
-    struct myco_due_index *due_index = myco_due_index_new();
+    struct myco_due_index *due_index = myco_due_index_new(0);
     if (is) {
         myco_timed_record_write(&timed, &again);
         MYCO_ASSERT(again.size == record.size && !memcmp(again.data, record.data, again.size));
@@ -78,18 +75,19 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t size)
 size_t myco_fuzz_sample(unsigned n, uint8_t *bytes, size_t size)
 {
     struct myco_buf record = {0}, out = {0};
-    if (n >= 3 * MYCO_TIMED_VERB_MAX) return 0;
-    struct myco_timed_record timed = {.kind = (enum myco_timed_kind)(MYCO_TIMED_DELAYED + n % 3),
+    if (n >= 4 * MYCO_TIMED_VERB_MAX) return 0;
+    struct myco_timed_record timed = {.kind = (enum myco_timed_kind)(MYCO_TIMED_DELAYED + n % 4),
         .due_ms = 1000,
         .subject = myco_str("a.b"),
         .cron_expr = myco_str("*/5 3 * * 1-5"),
         .timeout_ms = 1000,
         .retries = 2,
         .state = MYCO_JOB_RUNNING,
-        .fence_token = 3};
+        .fence_token = 3,
+        .may_follow = true};
     myco_timed_record_write(&timed, &record);
-    struct myco_timed_request ask = {.verb = (enum myco_timed_verb)(MYCO_TIMED_ADD + n / 3),
-        .key = myco_str(n % 3 == 2 ? "j/q/1" : "d/1"),
+    struct myco_timed_request ask = {.verb = (enum myco_timed_verb)(MYCO_TIMED_ADD + n / 4),
+        .key = myco_str((const char *[]){"d/1", "c/1", "j/q/1", "q/q/"}[n % 4]),
         .record = myco_buf_as_slice(&record),
         .fence_token = 3};
     myco_buf_u16(&out, (uint16_t)record.size);

@@ -88,6 +88,19 @@ MYCO_API int myco_job_finish(const struct myco_job *job, enum myco_job_outcome o
 MYCO_API int myco_job_finish_async(const struct myco_job *job, enum myco_job_outcome outcome,
     const char *reason, myco_result_cb cb, void *data);
 
+/* Like myco_job_finish(), but the job does not start again for `delay_ms`. With MYCO_JOB_RETRY, that
+ * delay replaces the backoff, unless it is 0. With MYCO_JOB_RELEASE, it postpones the job without
+ * using up an attempt. With other outcomes, it has no effect. This function blocks. If you call it
+ * on the event-loop thread, it fails with MYCO_EBUSY. */
+MYCO_API int myco_job_finish_delayed(const struct myco_job *job, enum myco_job_outcome outcome,
+    uint64_t delay_ms, const char *reason, struct myco_err *err);
+
+/* Asynchronous form of myco_job_finish_delayed(). May be called from any thread. The callback runs
+ * once on the event-loop thread, unless the call itself returns an error. */
+MYCO_API int myco_job_finish_delayed_async(const struct myco_job *job,
+    enum myco_job_outcome outcome, uint64_t delay_ms, const char *reason, myco_result_cb cb,
+    void *data);
+
 /* Stops taking jobs. Waiting and future calls of myco_worker_next() fail with MYCO_ECLOSED. A call
  * of myco_worker_next() that is in progress may still return a job. If you receive a job after
  * stopping the worker, either run the job, or pass MYCO_JOB_RELEASE to myco_job_finish() to return

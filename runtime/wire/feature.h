@@ -142,7 +142,10 @@
     X(CLIENT_NODES, 66, 1, "client_nodes",                                                         \
         "Adds client nodes, which use the cluster without storing data or voting")                 \
     X(FORGET_MEMBERS, 67, 1, "forget_members",                                                     \
-        "Lets the cluster forget departed members, so that any number of nodes can come and go")
+        "Lets the cluster forget departed members, so that any number of nodes can come and go")   \
+    X(JOB_LIMITS, 68, 1, "job_limits",                                                             \
+        "Adds the limits and pausing of job queues, keys and successors of jobs, postponing, and " \
+        "schedules that skip overlapping runs")
 
 enum myco_feature {
 #define X(symbol, bit, built, name, doc) MYCO_FEATURE_##symbol = bit,

@@ -88,10 +88,11 @@ static int write_timed_item(
         .priority = input->priority,
         .retries = input->retries,
         .job_timeout_ms = input->job_timeout_ms,
-        .backoff_ms = input->backoff_ms};
-    if (input->key.size || input->header_count)
-        return myco_err(
-            err, MYCO_EINVAL, "a job or a delayed message cannot have a key or headers");
+        .backoff_ms = input->backoff_ms,
+        .key = input->key,
+        .successor = input->successor};
+    if (input->header_count)
+        return myco_err(err, MYCO_EINVAL, "a job or a delayed message cannot have headers");
     int rc = core_schedule_check(&schedule, err);
     if (rc) return rc;
     core_schedule_encode_record(&schedule, &record);
@@ -109,15 +110,17 @@ static int write_timed_item(
 static int write_item(const struct myco_outbox_item *input, bool long_subjects,
     struct myco_buf *out, struct myco_err *err)
 {
-    bool has_job_options =
-        input->priority || input->retries || input->job_timeout_ms || input->backoff_ms;
+    static const uint8_t only_successor[sizeof input->reserved] = {true};
+    if ((input->reserved[0] || input->reserved[1]) &&
+        memcmp(input->reserved, only_successor, sizeof only_successor) != 0)
+        return myco_err(err, MYCO_EINVAL, "the field 'reserved' must be zero");
+    bool has_job_options = input->priority || input->retries || input->job_timeout_ms ||
+                           input->backoff_ms || input->successor;
     if (!input->subject == !input->queue)
         return myco_err(err, MYCO_EINVAL, "set either a subject or a queue");
     if (input->subject && has_job_options)
-        return myco_err(
-            err, MYCO_EINVAL, "priority, retries, timeout and backoff apply only to jobs");
-    if (input->reserved[0] || input->reserved[1])
-        return myco_err(err, MYCO_EINVAL, "the field 'reserved' must be zero");
+        return myco_err(err, MYCO_EINVAL,
+            "priority, retries, timeout, backoff and successor apply only to jobs");
     if (input->queue || input->delay_ms || input->at_ms) return write_timed_item(input, out, err);
     return encode_outbox_message(input, long_subjects, out, err);
 }

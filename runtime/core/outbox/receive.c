@@ -228,7 +228,10 @@ static int store_records(struct delivery *delivery, struct myco_err *err)
         writes[record_count++] = core_mark_make_write(&floor_mark, delivery->dedup_mark_floor);
     if (rc == 0)
         rc = core_log_group(replica->core, replica, writes, record_count, &delivery->token);
-    for (uint32_t i = 0; i < records.count; i++) myco_buf_free(&records.items[i].value);
+    for (uint32_t i = 0; i < records.count; i++) {
+        core_timed_on_logged(replica, writes[i].key);
+        myco_buf_free(&records.items[i].value);
+    }
     myco_map_free(&records.by_key);
     myco_free(records.items);
     myco_free(writes);

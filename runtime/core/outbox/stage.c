@@ -57,8 +57,14 @@ static int check_message(
     return 0;
 }
 
-static int check_timed_item(const struct core_outbox_value *value, struct myco_err *err)
+static int check_timed_item(
+    const struct myco_core *core, const struct core_outbox_value *value, struct myco_err *err)
 {
+    enum myco_feature feature = myco_timed_record_required_feature(value->item.data);
+    if (feature && !myco_state_feature(core->state, feature))
+        return myco_err(err, MYCO_EVERSION,
+            "a job with a key or a successor needs the cluster feature %s; see pulse features",
+            myco_feature_name(feature));
     struct myco_timed_request request = {.verb = MYCO_TIMED_ADD,
         .record = value->item.data,
         .is_due_relative = value->item.is_due_time_relative};
@@ -135,7 +141,8 @@ static int stage_item(
     char id[17];
     if (!core_outbox_item_read(in, &value.item)) return MYCO_EPROTO;
     bool is_message = value.item.kind == CORE_OUTBOX_MESSAGE;
-    int rc = is_message ? check_message(replica->core, &value, err) : check_timed_item(&value, err);
+    int rc = is_message ? check_message(replica->core, &value, err)
+                        : check_timed_item(replica->core, &value, err);
     if (rc) return rc;
     if (!is_message && !value.item.id.size) {
         snprintf(id, sizeof id, "%016llx", (unsigned long long)myco_random_u64(replica->core->env));
@@ -179,9 +186,10 @@ int core_outbox_stage_items(struct core_replica *replica, struct myco_slice list
     if (!staged->entries) return MYCO_ENOMEM;
     int rc = 0;
     while (rc == 0 && staged->entry_count < item_count) rc = stage_item(staged, &in, err);
-    /* If this node's Raft log is behind the client's, it may not know a new or altered stream. */
+    /* If this node's Raft log is behind the client's, it may not know a new stream or feature. */
     bool is_raft_log_behind = myco_raft_log_applied_index(replica->core->log) < myco_read_u64(&end);
-    if (is_raft_log_behind && (rc == MYCO_ENORESPONDERS || rc == MYCO_ETOOBIG))
+    if (is_raft_log_behind &&
+        (rc == MYCO_ENORESPONDERS || rc == MYCO_ETOOBIG || rc == MYCO_EVERSION))
         err->code = MYCO_EUNAVAILABLE;
     return rc == 0 && !myco_read_done(&in) ? MYCO_EPROTO : rc;
 }

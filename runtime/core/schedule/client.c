@@ -9,19 +9,32 @@
 #include "core/schedule/schedule_internal.h"
 #include "stream/scheduler/jobs_and_schedules.h"
 
-static void on_septum_created(const struct myco_result *result, void *data)
+#define OLD_ENTRIES_MAX 2000000 /* The default up to release 0.3.0. */
+
+static void on_septum_changed(const struct myco_result *result, void *data)
 {
     struct myco_core *core = data;
-    (void)result; /* A failure is ignored: operations that need the septum retry anyway. */
-    core->scheduler->is_creating_timed_septum = false;
+    (void)
+        result; /* A failure is ignored: the callers repeat the change until it has taken effect. */
+    core->scheduler->is_changing_timed_septum = false;
 }
 
 void core_timed_create_septum(struct myco_core *core)
 {
-    if (core->scheduler->is_creating_timed_septum) return;
-    core->scheduler->is_creating_timed_septum = true;
+    if (core->scheduler->is_changing_timed_septum) return;
+    core->scheduler->is_changing_timed_septum = true;
     myco_core_septum_open(
-        core, CORE_TIMED_SEPTUM, CORE_TIMED_SEPTUM_OPTIONS, 2000, on_septum_created, core);
+        core, CORE_TIMED_SEPTUM, CORE_TIMED_SEPTUM_OPTIONS, 2000, on_septum_changed, core);
+}
+
+void core_timed_raise_old_limit(struct myco_core *core, const struct myco_septum_record *septum)
+{
+    if (septum->options_version || septum->options.entries_max != OLD_ENTRIES_MAX) return;
+    if (!myco_state_feature(core->state, MYCO_FEATURE_JOB_LIMITS)) return;
+    if (core->scheduler->is_changing_timed_septum) return;
+    core->scheduler->is_changing_timed_septum = true;
+    myco_core_septum_alter(
+        core, CORE_TIMED_SEPTUM, 0, CORE_TIMED_SEPTUM_LIMIT, 2000, on_septum_changed, core);
 }
 
 static bool route_request(struct core_op *op)
@@ -60,8 +73,8 @@ void myco_core_send_schedule_request(struct myco_core *core, struct myco_slice r
     op->is_keyed = true;
     core_op_set_fence(op, fence);
     if (fence->name) op->required_feature = MYCO_FEATURE_STREAM_FENCES;
-    if (myco_timed_request_needs_job_control(request))
-        op->required_feature = MYCO_FEATURE_JOB_CONTROL;
+    enum myco_feature feature = myco_timed_request_required_feature(request);
+    if (feature) op->required_feature = feature;
     myco_buf_bytes(&op->key, routing_key.data, routing_key.size);
     core_op_start(op);
 }

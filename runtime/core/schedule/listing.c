@@ -6,7 +6,6 @@
 #include "core/serve/serve.h"
 #include "core/serve/table_scan.h"
 #include "core/shards/replicas.h"
-#include "stream/scheduler/due_and_priority_index.h"
 
 #define LISTED_DATA_MAX         4096 /* A larger payload is listed only by its exact ID. */
 #define CLOCK_SKEW_TOLERANCE_MS 1000 /* Smaller clock differences are ignored. */
@@ -47,7 +46,11 @@ static void pack_cron(struct listing_page *page, const struct myco_timed_record 
 {
     msgpack_packer *pack = &page->pack;
     pack_text(pack, "subject", timed->subject);
-    if (timed->pushes_job) pack_text(pack, "queue", core_timed_schedule_queue_name(timed));
+    if (timed->pushes_job) {
+        pack_text(pack, "queue", core_timed_schedule_queue_name(timed));
+        pack_text(pack, "key", timed->job_key);
+        myco_pack_key_bool(pack, "skip_overlap", timed->skips_overlap);
+    }
     pack_text(pack, "line", timed->cron_expr);
     myco_pack_key_str(pack, "missed", missed_policy_names[timed->missed_policy]);
     myco_pack_key_bool(pack, "paused", timed->is_paused);
@@ -69,6 +72,9 @@ static void pack_job(
     myco_pack_key_u64(pack, "progress", timed->percent_done);
     pack_text(pack, "note", timed->note);
     myco_pack_key_str(pack, "node", member ? member->name : "");
+    pack_text(pack, "key", timed->job_key);
+    myco_pack_key_bool(pack, "has_successor", timed->successor.record.size);
+    myco_pack_key_bool(pack, "cancelled", timed->is_cancelled);
 }
 
 static void pack_id_and_queue(msgpack_packer *pack, struct myco_slice key)
@@ -91,15 +97,15 @@ static bool pack_item(
 {
     struct myco_timed_record timed;
     uint32_t state_mask = pass->query.flags;
-    if (!myco_timed_read(item->value, &timed)) return true;
+    if (!myco_timed_read(item->value, &timed) || timed.kind == MYCO_TIMED_QUEUE) return true;
     if (timed.kind == MYCO_TIMED_JOB && state_mask && !(state_mask >> timed.state & 1)) return true;
     if (pass->reply->count == pass->query.limit) return false;
     pass->reply->count++;
     struct listing_page *page = &(struct listing_page){.clock_skew_ms = log_clock_skew_ms(replica)};
     myco_pack_init(&page->pack, &pass->reply->value);
     msgpack_pack_map(&page->pack, timed.kind == MYCO_TIMED_DELAYED ? 6
-                                  : timed.kind == MYCO_TIMED_CRON  ? 12u + timed.pushes_job
-                                                                   : 13);
+                                  : timed.kind == MYCO_TIMED_CRON  ? 12u + 3u * timed.pushes_job
+                                                                   : 16);
     pack_id_and_queue(&page->pack, item->key);
     pack_time(page, "due_ms", timed.due_ms);
     pack_time(page, "made_ms", timed.created_ms);
@@ -124,18 +130,23 @@ int core_timed_list(struct core_replica *replica, const struct myco_timed_reques
     return core_table_scan_start(replica, &query, token);
 }
 
-uint32_t core_timed_list_queues(struct myco_due_index *due_index, struct myco_buf *out)
+uint32_t core_timed_list_queues(const struct myco_job_queues *queues, struct myco_buf *out)
 {
     msgpack_packer pack;
     struct myco_job_queue_stats queue;
     uint32_t cursor = 0, count = 0;
     myco_pack_init(&pack, out);
-    for (; myco_job_queue_stats(due_index, &cursor, &queue); count++) {
-        msgpack_pack_map(&pack, 4);
+    for (; myco_job_queues_each(queues, &cursor, &queue); count++) {
+        msgpack_pack_map(&pack, 9);
         myco_pack_key_str(&pack, "queue", queue.name);
         myco_pack_key_u64(&pack, "waiting", queue.waiting);
         myco_pack_key_u64(&pack, "running", queue.running);
         myco_pack_key_u64(&pack, "dead", queue.dead);
+        myco_pack_key_bool(&pack, "paused", queue.is_paused);
+        myco_pack_key_u64(&pack, "concurrency", queue.limits.concurrency);
+        myco_pack_key_u64(&pack, "rate", queue.limits.rate);
+        myco_pack_key_u64(&pack, "key_concurrency", queue.limits.key_concurrency);
+        myco_pack_key_u64(&pack, "key_rate", queue.limits.key_rate);
     }
     return count;
 }

@@ -7,7 +7,6 @@
 #include "base/hash.h"
 #include "core/schedule/schedule.h"
 #include "core/schedule/schedule_internal.h"
-#include "stream/scheduler/due_and_priority_index.h"
 
 #define JOB_REQUEUE_TIMEOUT_MS 2000
 #define SWEEP_THRESHOLD_MIN    64

@@ -7,7 +7,7 @@
 
 #include "core/schedule/requeue_at_shutdown.h"
 #include "core/schedule/schedule_internal.h"
-#include "stream/scheduler/due_and_priority_index.h"
+#include "stream/scheduler/jobs_and_schedules.h"
 #include "stream/subjects.h"
 
 #define DEFAULT_JOB_RETRIES    5
@@ -46,7 +46,7 @@ static int check_queue(const char *queue, struct myco_err *err)
 static bool is_worker_operation(enum myco_schedule_operation verb)
 {
     return (verb >= MYCO_SCHEDULE_TAKE && verb <= MYCO_SCHEDULE_FAIL) ||
-           verb == MYCO_SCHEDULE_RELEASE;
+           verb == MYCO_SCHEDULE_RELEASE || verb == MYCO_SCHEDULE_POSTPONE;
 }
 
 static bool is_job_schedule(const struct myco_schedule *request)
@@ -54,16 +54,43 @@ static bool is_job_schedule(const struct myco_schedule *request)
     return request->verb == MYCO_SCHEDULE_CRON && request->queue;
 }
 
+static bool changes_queue_settings(const struct myco_schedule *request)
+{
+    bool is_pause_or_resume =
+        request->verb == MYCO_SCHEDULE_PAUSE || request->verb == MYCO_SCHEDULE_RESUME;
+    return request->verb == MYCO_SCHEDULE_LIMIT ||
+           (is_pause_or_resume && request->queue && !request->id);
+}
+
 static bool requires_queue_name(enum myco_schedule_operation verb)
 {
-    return verb == MYCO_SCHEDULE_PUSH || is_worker_operation(verb);
+    return verb == MYCO_SCHEDULE_PUSH || verb == MYCO_SCHEDULE_LIMIT || is_worker_operation(verb);
 }
 
 static bool needs_item_id(const struct myco_schedule *request)
 {
+    if (changes_queue_settings(request)) return false;
     return request->verb == MYCO_SCHEDULE_CRON ||
            (request->verb >= MYCO_SCHEDULE_CANCEL && request->verb <= MYCO_SCHEDULE_RUN_NOW) ||
            (is_worker_operation(request->verb) && request->verb != MYCO_SCHEDULE_TAKE);
+}
+
+static int check_job_options(const struct myco_schedule *request, struct myco_err *err)
+{
+    if (request->key.size && request->verb != MYCO_SCHEDULE_PUSH && !is_job_schedule(request))
+        return myco_err(
+            err, MYCO_EINVAL, "only a job or a schedule that pushes jobs can have a key");
+    if (request->key.size > MYCO_JOB_KEY_MAX)
+        return myco_err(err, MYCO_EINVAL, "the key of a job is %zu bytes; the limit is %d",
+            request->key.size, MYCO_JOB_KEY_MAX);
+    if (request->successor && (request->verb != MYCO_SCHEDULE_PUSH || !request->id))
+        return myco_err(err, MYCO_EINVAL,
+            "the option 'successor' applies only to the push of a job with an ID: pass the ID of "
+            "the running job");
+    if (request->skip_overlap && (!is_job_schedule(request) || request->key.size))
+        return myco_err(err, MYCO_EINVAL,
+            "the option 'skip_overlap' applies only to a schedule that pushes jobs without a key");
+    return 0;
 }
 
 int core_schedule_check(const struct myco_schedule *request, struct myco_err *err)
@@ -75,7 +102,7 @@ int core_schedule_check(const struct myco_schedule *request, struct myco_err *er
             "unknown operation code (verb) %d for a delayed message, schedule or job",
             (int)request->verb);
     if (requires_queue_name(request->verb) && !request->queue)
-        return myco_err(err, MYCO_EINVAL, "a job requires a queue name");
+        return myco_err(err, MYCO_EINVAL, "this operation requires the name of a job queue");
     if (needs_item_id(request) && !request->id)
         return myco_err(err, MYCO_EINVAL,
             "this operation requires an ID: pass the ID of the delayed message, schedule or job");
@@ -104,7 +131,7 @@ int core_schedule_check(const struct myco_schedule *request, struct myco_err *er
         return myco_err(err, MYCO_ETOOBIG,
             "the data of a delayed message or job is %zu bytes; the limit is %d",
             request->data.size, MYCO_SCHEDULE_DATA_MAX);
-    return 0;
+    return check_job_options(request, err);
 }
 
 static void write_key(const struct myco_schedule *request, const char *id, char *key, size_t size)
@@ -112,7 +139,9 @@ static void write_key(const struct myco_schedule *request, const char *id, char 
     bool is_schedule = request->verb == MYCO_SCHEDULE_CRON ||
                        request->verb == MYCO_SCHEDULE_PAUSE ||
                        request->verb == MYCO_SCHEDULE_RESUME || request->schedule;
-    if (request->queue && !is_job_schedule(request))
+    if (changes_queue_settings(request))
+        snprintf(key, size, "q/%s/", request->queue);
+    else if (request->queue && !is_job_schedule(request))
         snprintf(key, size, "j/%s/%s", request->queue, id);
     else
         snprintf(key, size, "%s/%s", is_schedule ? "c" : "d", id);
@@ -123,6 +152,7 @@ void core_schedule_encode_record(const struct myco_schedule *request, struct myc
     enum myco_timed_kind kind = MYCO_TIMED_DELAYED;
     if (request->verb == MYCO_SCHEDULE_PUSH) kind = MYCO_TIMED_JOB;
     if (request->verb == MYCO_SCHEDULE_CRON) kind = MYCO_TIMED_CRON;
+    if (request->verb == MYCO_SCHEDULE_LIMIT) kind = MYCO_TIMED_QUEUE;
     struct myco_timed_record timed = {.kind = kind,
         .due_ms = request->at_ms ? request->at_ms : request->delay_ms,
         .data = request->data,
@@ -134,12 +164,17 @@ void core_schedule_encode_record(const struct myco_schedule *request, struct myc
                    : request->retries   ? (uint32_t)request->retries
                                         : DEFAULT_JOB_RETRIES,
         .timeout_ms = request->job_timeout_ms ? request->job_timeout_ms : DEFAULT_JOB_TIMEOUT_MS,
-        .backoff_ms = request->backoff_ms ? request->backoff_ms : DEFAULT_BACKOFF_MS};
+        .backoff_ms = request->backoff_ms ? request->backoff_ms : DEFAULT_BACKOFF_MS,
+        .job_key = request->key,
+        .skips_overlap = request->skip_overlap,
+        .may_follow = request->successor,
+        .limits = request->limits};
     char subject[sizeof CORE_JOB_SUBJECT_PREFIX + MYCO_STATE_NAME_MAX];
     if (is_job_schedule(request)) {
         snprintf(subject, sizeof subject, CORE_JOB_SUBJECT_PREFIX "%s", request->queue);
         timed.subject = myco_str(subject);
         timed.pushes_job = true;
+        if (request->skip_overlap) timed.job_key = myco_str(request->id);
     }
     myco_timed_record_write(&timed, out);
 }
@@ -211,14 +246,16 @@ void myco_core_schedule(
         [MYCO_SCHEDULE_PROGRESS] = MYCO_TIMED_TOUCH,
         [MYCO_SCHEDULE_DONE] = MYCO_TIMED_DONE,
         [MYCO_SCHEDULE_FAIL] = MYCO_TIMED_FAIL,
-        [MYCO_SCHEDULE_RELEASE] = MYCO_TIMED_RELEASE};
+        [MYCO_SCHEDULE_RELEASE] = MYCO_TIMED_RELEASE,
+        [MYCO_SCHEDULE_POSTPONE] = MYCO_TIMED_POSTPONE,
+        [MYCO_SCHEDULE_LIMIT] = MYCO_TIMED_ADD};
     char id[MYCO_SCHEDULE_ID_MAX + 1], key[MYCO_TIMED_KEY_LENGTH_MAX + 1];
     struct myco_buf record = {0};
     if (request->verb == MYCO_SCHEDULE_LIST || request->verb == MYCO_SCHEDULE_QUEUES) {
         request_timed_listing(core, request, cb, data);
         return;
     }
-    if (request->id || request->verb == MYCO_SCHEDULE_TAKE)
+    if (request->id || request->verb == MYCO_SCHEDULE_TAKE || changes_queue_settings(request))
         snprintf(id, sizeof id, "%s", request->id ? request->id : "");
     else
         snprintf(id, sizeof id, "%016llx", (unsigned long long)myco_random_u64(core->env));

@@ -37,7 +37,9 @@ void core_timed_create_septum(struct myco_core *core);
  * the jobs time out as usual. */
 void core_attempts_release_all(struct myco_core *core, void (*done)(void *core));
 void core_attempts_add_work(struct myco_core *core, struct core_pending_work *work);
-/* schedule/due_items.c: the primary's side. */
+/* The primary's side. Call core_timed_on_logged() after logging a record, and
+ * core_timed_on_commit() after each commit. Both need a replica that has an index. */
+void core_timed_on_logged(struct core_replica *replica, struct myco_slice key);
 void core_timed_on_commit(struct core_replica *replica, const struct myco_write *write);
 void core_timed_tick(struct myco_core *core); /* Processes the items that are due. */
 void core_timed_add_work(struct core_replica *primary, struct core_pending_work *work);

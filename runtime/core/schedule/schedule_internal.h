@@ -8,9 +8,7 @@
 #pragma once
 
 #include "core/schedule/schedule.h"
-
-struct myco_due_index;
-struct myco_timed_record;
+#include "stream/scheduler/due_and_priority_index.h"
 
 struct core_scheduler {
     struct myco_timer due_timer; /* Fires when the next item is due. */
@@ -20,22 +18,59 @@ struct core_scheduler {
     /* Until then, the metric TIMED_REJECTED reports a rejection. */
     uint64_t rejection_metric_until_ms;
     struct myco_map time_zones;           /* Hash of a time zone's name → struct myco_zone */
-    bool is_creating_timed_septum;        /* The septum _timed is being created. */
+    bool is_changing_timed_septum;        /* The septum _timed is being created or altered. */
     struct myco_list retired_due_indexes; /* Due-time indexes that are being freed. */
     struct core_job_attempts *attempts;
     bool closed;
 };
 
-/* The septum _timed holds up to 2,000,000 entries in 8 shards. A queue is in one shard, so it holds
+/* The septum _timed holds up to 16,000,000 entries in 8 shards. A queue is in one shard, so it holds
  * at most an eighth of that. The replication factor is the default. */
-#define CORE_TIMED_SEPTUM_OPTIONS    "kind=durable hyphae=8 entries=2000000"
+#define CORE_TIMED_SEPTUM_LIMIT      "entries=16000000"
+#define CORE_TIMED_SEPTUM_OPTIONS    "kind=durable hyphae=8 " CORE_TIMED_SEPTUM_LIMIT
 #define CORE_TIMED_PAYLOAD_BYTES_MAX (1024u * 1024)
 #define CORE_TIMED_LISTED_ITEMS_MAX  1000u
 /* The prefix of the subject on which a job queue notifies its workers. An empty message signals
  * that jobs are ready. Any other message is the ID of a job that was cancelled. */
 #define CORE_JOB_SUBJECT_PREFIX "_jobs."
 
-struct core_due_index; /* A shard's index of items by due time, kept while this node serves it. */
+/* A shard's index, kept while this node serves it (shard_index.c). Delayed messages and schedules
+ * enter it when they commit. Jobs and queue settings enter it when they are logged, so the order of
+ * the log enforces the limits, and the push, start and end of jobs can share a commit. */
+struct core_due_index {
+    struct myco_due_index *items;
+    struct myco_deferred build_step_task, announcement_task;
+    uint64_t load_cursor; /* The table scan's position while this index is being built. */
+    bool is_scanned;
+    uint64_t first_offset; /* The end of the log when the scan began. */
+    uint64_t epoch;        /* The primary's epoch in which this index was built. */
+    /* The last stamp given to order items: the log time plus a counter. */
+    uint64_t last_order_stamp;
+    uint64_t serving_since_ms; /* The log time at which this node began to serve the shard. */
+    /* Until then, messages wait for a subscriber. See myco_elapsed_ms(). */
+    uint64_t subscribe_grace_end_ms;
+    size_t last_logged_key_size;
+    char last_logged_key[MYCO_TIMED_KEY_LENGTH_MAX];
+};
+#define CORE_SUBSCRIBE_GRACE_MS                                                                    \
+    30000 /* Time for a program to subscribe after a start or failover. */
+
+/* shard_index.c. These need a replica for which core_timed_items_are_loaded() has been called. */
+struct myco_job_queues *core_timed_queues(const struct core_replica *replica);
+struct myco_timed_context core_timed_make_context(struct core_replica *replica);
+/* Reads the latest version of a record, even if uncommitted. Returns false if there is none. */
+bool core_timed_read_latest(const struct core_replica *replica, struct myco_slice key,
+    struct myco_table_item *item, struct myco_timed_record *timed);
+void core_timed_arm_timer(struct core_replica *replica);
+/* Notifies the workers of available jobs, later in this loop iteration. */
+void core_timed_announce_soon(struct core_replica *replica);
+void core_timed_free_retired_indexes(struct myco_core *core);
+
+/* Warns if an outcome replaces a dead job. */
+void core_timed_report_discarded_job(struct myco_core *core, struct myco_slice key,
+    const struct myco_timed_record *dead, const struct myco_timed_outcome *outcome);
+/* Gives the septum _timed the current default limit, if it still has that of an earlier release. */
+void core_timed_raise_old_limit(struct myco_core *core, const struct myco_septum_record *septum);
 
 /* Returns the queue name of a schedule that pushes jobs. The result points into `timed`. */
 struct myco_slice core_timed_schedule_queue_name(const struct myco_timed_record *timed);
@@ -47,7 +82,7 @@ const struct myco_zone *core_timed_load_zone(const char *name, struct myco_err *
 
 /* These list queues and scheduled items as sequences of MessagePack maps (schedule/listing.c). */
 uint32_t core_timed_list_queues(
-    struct myco_due_index *due_index, struct myco_buf *out); /* How many. */
+    const struct myco_job_queues *queues, struct myco_buf *out); /* How many. */
 /* Lists a shard's items. Returns 0 if the request has received or will receive its reply. */
 int core_timed_list(struct core_replica *replica, const struct myco_timed_request *request,
     const struct core_token *token);

@@ -215,6 +215,7 @@ struct finish_request {
     struct node_request base;
     struct job_attempt *attempt;
     enum myco_job_outcome outcome;
+    uint64_t delay_ms;
     char reason[NOTE_OR_REASON_SIZE];
 };
 
@@ -227,6 +228,9 @@ static void begin_job_end(struct myco *node, struct node_request *base)
         [MYCO_JOB_FAIL] = MYCO_SCHEDULE_FAIL,
         [MYCO_JOB_RELEASE] = MYCO_SCHEDULE_RELEASE};
     struct myco_schedule job_operation = make_job_operation(attempt, verbs[finish->outcome]);
+    if (finish->outcome == MYCO_JOB_RELEASE && finish->delay_ms)
+        job_operation.verb = MYCO_SCHEDULE_POSTPONE;
+    job_operation.delay_ms = finish->delay_ms;
     job_operation.text = finish->reason;
     job_operation.final = finish->outcome == MYCO_JOB_FAIL;
     end_attempt(attempt, 0);
@@ -237,29 +241,41 @@ static void begin_job_end(struct myco *node, struct node_request *base)
     if (!has_report_in_flight) node_handle_unref(&attempt->handle);
 }
 
-int myco_job_finish_async(const struct myco_job *job, enum myco_job_outcome outcome,
-    const char *reason, myco_result_cb cb, void *data)
+int myco_job_finish_delayed_async(const struct myco_job *job, enum myco_job_outcome outcome,
+    uint64_t delay_ms, const char *reason, myco_result_cb cb, void *data)
 {
     struct job_attempt *attempt = attempt_of(job);
     if ((unsigned)outcome > MYCO_JOB_RELEASE)
         return node_fail(MYCO_EINVAL, "%d is not a value of enum myco_job_outcome", (int)outcome);
     struct finish_request *finish = myco_alloc(sizeof *finish);
-    *finish =
-        (struct finish_request){{.begin = begin_job_end, .cb = cb, .data = data}, attempt, outcome};
+    *finish = (struct finish_request){
+        {.begin = begin_job_end, .cb = cb, .data = data}, attempt, outcome, delay_ms};
     myco_text_copy(finish->reason, sizeof finish->reason, reason ? reason : "");
     return node_request(attempt->handle.node, &finish->base);
 }
 
-int myco_job_finish(const struct myco_job *job, enum myco_job_outcome outcome, const char *reason,
-    struct myco_err *err)
+int myco_job_finish_async(const struct myco_job *job, enum myco_job_outcome outcome,
+    const char *reason, myco_result_cb cb, void *data)
+{
+    return myco_job_finish_delayed_async(job, outcome, 0, reason, cb, data);
+}
+
+int myco_job_finish_delayed(const struct myco_job *job, enum myco_job_outcome outcome,
+    uint64_t delay_ms, const char *reason, struct myco_err *err)
 {
     struct myco *node = attempt_of(job)->handle.node;
     struct node_waiter waiter;
     int rc = node_check_can_block(node, err);
     if (rc) return rc;
     node_waiter_init(&waiter, node, err, NULL);
-    rc = myco_job_finish_async(job, outcome, reason, node_waiter_wake, &waiter);
+    rc = myco_job_finish_delayed_async(job, outcome, delay_ms, reason, node_waiter_wake, &waiter);
     return node_waiter_wait(&waiter, rc, "cannot finish the job");
+}
+
+int myco_job_finish(const struct myco_job *job, enum myco_job_outcome outcome, const char *reason,
+    struct myco_err *err)
+{
+    return myco_job_finish_delayed(job, outcome, 0, reason, err);
 }
 
 static void complete_request(
@@ -332,13 +348,16 @@ static void take_job(void *data)
     myco_timer_stop(&request->timer);
     myco_list_remove(&request->link);
     request->announcement_count = worker->announcement_count;
+    struct myco *node = worker->handle.node;
     struct myco_err err;
-    if (node_check_not_stopped(worker->handle.node, &err))
+    if (node_check_not_stopped(node, &err))
         complete_request(request, NULL, err.code, err.message);
     else if (!worker->announcements)
         complete_request(request, NULL, MYCO_ECLOSED, "cannot take a job: the worker has stopped");
-    else if (myco_schedule_async(worker->handle.node, &take_request, on_job_taken, request))
+    else if (node->is_closing || !node->core)
         complete_request(request, NULL, MYCO_ECLOSED, "the node is closing");
+    else
+        myco_core_schedule(node->core, &take_request, on_job_taken, request);
 }
 
 static void begin_request(struct myco *node, struct node_post *post, bool closed)

@@ -8,7 +8,7 @@
 struct schedule_request {
     struct node_request base;
     struct myco_schedule operation; /* Owns its strings */
-    struct myco_buf payload;
+    struct myco_buf payload;        /* The data, followed by the key */
     struct myco_err argument_error; /* Code 0 if the arguments are valid */
 };
 
@@ -49,9 +49,13 @@ int myco_schedule_async(
         !core_schedule_check(&copied, &request->argument_error)) {
         request->operation = copied;
         myco_buf_bytes(&request->payload, copied.data.data, copied.data.size);
-        request->operation.data = myco_buf_unchecked_slice(&request->payload);
-        if (request->payload.failed)
+        myco_buf_bytes(&request->payload, copied.key.data, copied.key.size);
+        if (request->payload.failed) {
             myco_err(&request->argument_error, MYCO_ENOMEM, "out of memory for the payload");
+        } else if (request->payload.size) {
+            request->operation.data.data = request->payload.data;
+            request->operation.key.data = request->payload.data + copied.data.size;
+        }
         for (unsigned i = 0; string_field_at(&request->operation, i); i++) {
             const char **text = string_field_at(&request->operation, i);
             if (*text) *text = myco_strdup(*text);

@@ -1,8 +1,31 @@
 /* Encodes the records of delayed messages, schedules and jobs, and the requests that change them. A
- * record has a common header, followed by the fields of its kind. */
+ * record has a common header, followed by the fields of its kind. A job, or a schedule that pushes
+ * jobs, ends with an extension only if it uses the cluster feature `job_limits`. */
 #include "stream/scheduler/jobs_and_schedules.h"
 
 #include <string.h>
+
+#include "base/cron.h"
+
+enum { SKIPS_OVERLAP = 1, MAY_FOLLOW = 2, IS_CANCELLED = 4, ALL_FLAGS = 7 };
+
+struct myco_slice myco_timed_queue_name(struct myco_slice key)
+{
+    const char *text = key.data;
+    if (key.size < 2 || key.size > MYCO_TIMED_KEY_LENGTH_MAX) return myco_bytes(NULL, 0);
+    if ((text[0] != 'j' && text[0] != 'q') || text[1] != '/') return myco_bytes(NULL, 0);
+    const char *name_end = memchr(text + 2, '/', key.size - 2);
+    return name_end ? myco_bytes(text + 2, (size_t)(name_end - text - 2)) : myco_bytes(NULL, 0);
+}
+
+bool myco_timed_key_is_of_kind(struct myco_slice key, enum myco_timed_kind kind)
+{
+    struct myco_slice queue = myco_timed_queue_name(key);
+    if (!queue.size) return kind == MYCO_TIMED_DELAYED || kind == MYCO_TIMED_CRON;
+    if (memchr(queue.data, 0, queue.size)) return false;
+    if (*(const char *)key.data == 'j') return kind == MYCO_TIMED_JOB;
+    return kind == MYCO_TIMED_QUEUE && key.size == queue.size + strlen("q//");
+}
 
 static void write_job_options(const struct myco_timed_record *timed, struct myco_buf *out)
 {
@@ -20,13 +43,74 @@ static void read_job_options(struct myco_reader *in, struct myco_timed_record *t
     timed->backoff_ms = myco_read_u32(in);
 }
 
+static uint8_t flags_of(const struct myco_timed_record *timed)
+{
+    return (timed->skips_overlap ? SKIPS_OVERLAP : 0) | (timed->may_follow ? MAY_FOLLOW : 0) |
+           (timed->is_cancelled ? IS_CANCELLED : 0);
+}
+
+static bool has_extension(const struct myco_timed_record *timed)
+{
+    return flags_of(timed) || timed->job_key.size || timed->successor.record.size;
+}
+
+static void write_extension(const struct myco_timed_record *timed, struct myco_buf *out)
+{
+    myco_buf_u8(out, flags_of(timed));
+    myco_buf_slice(out, timed->job_key);
+    myco_buf_slice(out, timed->successor.record);
+    if (!timed->successor.record.size) return;
+    myco_buf_u64(out, timed->successor.due_ms);
+    myco_buf_u64(out, timed->successor.queue_order);
+}
+
+static void read_extension(struct myco_reader *in, struct myco_timed_record *timed)
+{
+    uint8_t flags = myco_read_u8(in);
+    timed->skips_overlap = flags & SKIPS_OVERLAP;
+    timed->may_follow = flags & MAY_FOLLOW;
+    timed->is_cancelled = flags & IS_CANCELLED;
+    timed->job_key = myco_read_slice(in);
+    timed->successor.record = myco_read_slice(in);
+    if (flags > ALL_FLAGS || timed->job_key.size > MYCO_JOB_KEY_MAX || !has_extension(timed))
+        in->failed = true;
+    if (!timed->successor.record.size) return;
+    timed->successor.due_ms = myco_read_u64(in);
+    timed->successor.queue_order = myco_read_u64(in);
+}
+
+static void write_queue(const struct myco_timed_record *timed, struct myco_buf *out)
+{
+    myco_buf_u8(out, timed->is_paused);
+    myco_buf_u32(out, timed->limits.concurrency);
+    myco_buf_u32(out, timed->limits.rate);
+    myco_buf_u32(out, timed->limits.key_concurrency);
+    myco_buf_u32(out, timed->limits.key_rate);
+}
+
+static void read_queue(struct myco_reader *in, struct myco_timed_record *timed)
+{
+    uint8_t paused = myco_read_u8(in);
+    if (paused > 1) in->failed = true;
+    timed->is_paused = paused;
+    timed->limits.concurrency = myco_read_u32(in);
+    timed->limits.rate = myco_read_u32(in);
+    timed->limits.key_concurrency = myco_read_u32(in);
+    timed->limits.key_rate = myco_read_u32(in);
+}
+
+static bool has_job_options(const struct myco_timed_record *timed)
+{
+    return timed->kind == MYCO_TIMED_JOB || (timed->kind == MYCO_TIMED_CRON && timed->pushes_job);
+}
+
 void myco_timed_record_write(const struct myco_timed_record *timed, struct myco_buf *out)
 {
     myco_buf_u8(out, (uint8_t)timed->kind);
     myco_buf_u64(out, timed->due_ms);
     myco_buf_u64(out, timed->created_ms);
     myco_buf_slice(out, timed->data);
-    if (timed->kind != MYCO_TIMED_JOB) myco_buf_slice(out, timed->subject);
+    if (timed->kind < MYCO_TIMED_JOB) myco_buf_slice(out, timed->subject);
     if (timed->kind == MYCO_TIMED_CRON) {
         myco_buf_slice(out, timed->cron_expr);
         myco_buf_u8(out, (uint8_t)timed->missed_policy);
@@ -46,6 +130,8 @@ void myco_timed_record_write(const struct myco_timed_record *timed, struct myco_
         myco_buf_u8(out, timed->percent_done);
         myco_buf_slice(out, timed->note);
     }
+    if (timed->kind == MYCO_TIMED_QUEUE) write_queue(timed, out);
+    if (has_job_options(timed) && has_extension(timed)) write_extension(timed, out);
 }
 
 static void read_cron(struct myco_reader *in, struct myco_timed_record *timed)
@@ -79,7 +165,7 @@ static void read_job(struct myco_reader *in, struct myco_timed_record *timed)
     if (timed->note.size > MYCO_TIMED_TEXT_MAX) in->failed = true;
 }
 
-bool myco_timed_read(struct myco_slice bytes, struct myco_timed_record *timed)
+static bool read_record(struct myco_slice bytes, struct myco_timed_record *timed)
 {
     struct myco_reader in = myco_reader(bytes.data, bytes.size);
     memset(timed, 0, sizeof *timed);
@@ -88,11 +174,43 @@ bool myco_timed_read(struct myco_slice bytes, struct myco_timed_record *timed)
     timed->due_ms = myco_read_u64(&in);
     timed->created_ms = myco_read_u64(&in);
     timed->data = myco_read_slice(&in);
-    if (kind < MYCO_TIMED_DELAYED || kind > MYCO_TIMED_JOB) return false;
-    if (kind != MYCO_TIMED_JOB) timed->subject = myco_read_slice(&in);
+    if (kind < MYCO_TIMED_DELAYED || kind > MYCO_TIMED_QUEUE) return false;
+    if (kind < MYCO_TIMED_JOB) timed->subject = myco_read_slice(&in);
     if (kind == MYCO_TIMED_CRON) read_cron(&in, timed);
     if (kind == MYCO_TIMED_JOB) read_job(&in, timed);
+    if (kind == MYCO_TIMED_QUEUE) read_queue(&in, timed);
+    if (has_job_options(timed) && myco_read_left(&in)) read_extension(&in, timed);
     return myco_read_done(&in);
+}
+
+bool myco_timed_read(struct myco_slice bytes, struct myco_timed_record *timed)
+{
+    struct myco_timed_record successor;
+    if (!read_record(bytes, timed)) return false;
+    return !timed->successor.record.size ||
+           (read_record(timed->successor.record, &successor) && successor.kind == MYCO_TIMED_JOB &&
+               !successor.successor.record.size);
+}
+
+enum myco_feature myco_timed_record_required_feature(struct myco_slice bytes)
+{
+    char expr[MYCO_TIMED_TEXT_MAX + 1] = "";
+    struct myco_timed_record timed;
+    struct myco_cron cron;
+    if (!myco_timed_read(bytes, &timed)) return 0;
+    if (timed.kind == MYCO_TIMED_QUEUE || has_extension(&timed)) return MYCO_FEATURE_JOB_LIMITS;
+    if (!timed.cron_expr.size) return 0;
+    memcpy(expr, timed.cron_expr.data, timed.cron_expr.size);
+    bool has_wrapping_range = myco_cron_parse(&cron, expr, NULL) == 0 && cron.has_wrapping_range;
+    return timed.pushes_job || has_wrapping_range ? MYCO_FEATURE_JOB_CONTROL : 0;
+}
+
+enum myco_feature myco_timed_request_required_feature(const struct myco_timed_request *request)
+{
+    if (request->verb == MYCO_TIMED_ADD) return myco_timed_record_required_feature(request->record);
+    if (request->verb == MYCO_TIMED_RELEASE) return MYCO_FEATURE_JOB_CONTROL;
+    bool is_for_queue = myco_timed_key_is_of_kind(request->key, MYCO_TIMED_QUEUE);
+    return is_for_queue || request->verb == MYCO_TIMED_POSTPONE ? MYCO_FEATURE_JOB_LIMITS : 0;
 }
 
 void myco_timed_request_write(const struct myco_timed_request *request, struct myco_buf *out)

@@ -3,9 +3,12 @@
 
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/backoff.h"
 #include "base/cron.h"
 #include "base/err.h"
+#include "base/numbers.h"
+#include "stream/scheduler/job_queues.h"
 #include "stream/subjects.h"
 
 #define MISSED_AFTER_MS    60000   /* A firing that is later than this counts as missed. */
@@ -51,17 +54,32 @@ static void reschedule_cron(
     if (!out->record.due_ms) out->record.due_ms = context->now_ms + TIME_ZONE_RETRY_MS;
 }
 
-static bool handle_cron_due(const struct myco_timed_record *current,
-    const struct myco_timed_context *context, struct myco_timed_outcome *out)
+void myco_timed_end_run(const struct myco_timed_record *current,
+    const struct myco_timed_context *context, bool has_fired, struct myco_timed_outcome *out)
 {
-    uint64_t now_ms = context->now_ms, late_ms = now_ms - current->due_ms;
-    bool should_fire = current->missed_policy != MYCO_MISSED_SKIP || late_ms <= MISSED_AFTER_MS;
-    reschedule_cron(
-        out, context, current->missed_policy == MYCO_MISSED_ALL ? current->due_ms : now_ms);
-    out->record.last_fired_ms = should_fire ? current->due_ms : current->last_fired_ms;
-    out->record.fired_count += should_fire;
-    out->record.skipped_count += !should_fire;
-    return should_fire;
+    memset(out, 0, sizeof *out);
+    out->record = *current;
+    out->op = current->kind == MYCO_TIMED_CRON ? MYCO_TIMED_PUT : MYCO_TIMED_DEL;
+    if (current->kind != MYCO_TIMED_CRON) return;
+    reschedule_cron(out, context,
+        current->missed_policy == MYCO_MISSED_ALL ? current->due_ms : context->now_ms);
+    out->record.last_fired_ms = has_fired ? current->due_ms : current->last_fired_ms;
+    out->record.fired_count += has_fired;
+    out->record.skipped_count += !has_fired;
+}
+
+/* Deletes a job, or replaces it by its successor. */
+static void end_job(struct myco_timed_outcome *out, uint64_t now_ms)
+{
+    struct myco_job_successor successor = out->record.successor;
+    out->op = successor.record.size ? MYCO_TIMED_PUT : MYCO_TIMED_DEL;
+    if (!successor.record.size) return;
+    bool is_valid = myco_timed_read(successor.record, &out->record);
+    MYCO_ASSERT(is_valid); /* It was checked with the record that contains it. */
+    out->record.may_follow = false;
+    out->record.created_ms = now_ms;
+    out->record.due_ms = successor.due_ms;
+    out->record.queue_order = successor.queue_order;
 }
 
 static void fail_attempt(struct myco_timed_outcome *out, const struct myco_timed_record *current,
@@ -76,6 +94,8 @@ static void fail_attempt(struct myco_timed_outcome *out, const struct myco_timed
     out->record.state = is_out_of_retries ? MYCO_JOB_DEAD : MYCO_JOB_WAITING;
     out->record.due_ms = is_out_of_retries ? 0 : now_ms + (delay_ms ? delay_ms : backoff_ms);
     out->record.note = reason;
+    out->discards_dead_job = is_out_of_retries && current->successor.record.size;
+    if (out->discards_dead_job) end_job(out, now_ms);
 }
 
 static void start_attempt(struct myco_timed_outcome *out, const struct myco_timed_record *current,
@@ -100,15 +120,19 @@ static void apply_worker_report(struct myco_timed_outcome *out,
             current->state == MYCO_JOB_RUNNING
                 ? "this attempt to run the job is no longer valid: another attempt is in progress"
                 : "this attempt to run the job has timed out");
-    } else if (request->verb == MYCO_TIMED_DONE) {
-        out->op = MYCO_TIMED_DEL;
+    } else if (current->is_cancelled && request->verb == MYCO_TIMED_TOUCH) {
+        set_error(out, MYCO_ENOTFOUND, "the job was cancelled");
+    } else if (current->is_cancelled || request->verb == MYCO_TIMED_DONE) {
+        out->was_cancelled = current->is_cancelled;
+        end_job(out, context->now_ms);
     } else if (request->verb == MYCO_TIMED_FAIL) {
         fail_attempt(out, current, context->now_ms, request->delay_ms, request->disables_retry,
             request->text);
-    } else if (request->verb == MYCO_TIMED_RELEASE) {
+    } else if (request->verb == MYCO_TIMED_RELEASE || request->verb == MYCO_TIMED_POSTPONE) {
+        uint64_t delay_ms = request->verb == MYCO_TIMED_POSTPONE ? request->delay_ms : 0;
         out->op = MYCO_TIMED_PUT;
         out->record.state = MYCO_JOB_WAITING;
-        out->record.due_ms = context->now_ms;
+        out->record.due_ms = context->now_ms + min_u64(delay_ms, DELAY_MS_MAX);
         out->record.attempt_count -= current->attempt_count > 0;
     } else {
         out->op = MYCO_TIMED_PUT;
@@ -120,8 +144,8 @@ static void apply_worker_report(struct myco_timed_outcome *out,
 
 static int check_new_record(const struct myco_timed_record *timed, struct myco_err *err)
 {
-    if (timed->kind != MYCO_TIMED_JOB) return myco_subject_check_short_only(timed->subject, err);
-    if (timed->timeout_ms == 0)
+    if (timed->kind < MYCO_TIMED_JOB) return myco_subject_check_short_only(timed->subject, err);
+    if (timed->kind == MYCO_TIMED_JOB && timed->timeout_ms == 0)
         return myco_err(err, MYCO_EINVAL, "a job requires a timeout greater than 0");
     return 0;
 }
@@ -145,27 +169,68 @@ static void add_cron(struct myco_timed_outcome *out, const struct myco_timed_rec
     out->op = MYCO_TIMED_PUT;
 }
 
+/* Stores a queue's settings. They are deleted if they are the defaults. */
+static void set_queue(struct myco_timed_outcome *out, const struct myco_timed_record *current,
+    struct myco_queue_limits limits, bool is_paused)
+{
+    static const struct myco_timed_record defaults = {.kind = MYCO_TIMED_QUEUE};
+    const struct myco_timed_record *old = current ? current : &defaults;
+    if (is_paused == old->is_paused && memcmp(&limits, &old->limits, sizeof limits) == 0) return;
+    out->record = defaults;
+    out->record.limits = limits;
+    out->record.is_paused = is_paused;
+    bool is_default = !is_paused && memcmp(&limits, &defaults.limits, sizeof limits) == 0;
+    out->op = is_default ? MYCO_TIMED_DEL : MYCO_TIMED_PUT;
+}
+
+/* Adds the job in `out`, unless a job with its ID, or one that it must not overlap, is unfinished. */
+static void add_job(struct myco_timed_outcome *out, const struct myco_timed_request *request,
+    const struct myco_timed_record *current, const struct myco_timed_context *context)
+{
+    struct myco_timed_record *job = &out->record;
+    if (current && current->state != MYCO_JOB_DEAD) {
+        bool follows = current->state == MYCO_JOB_RUNNING && !current->successor.record.size &&
+                       (job->may_follow || current->is_cancelled);
+        struct myco_job_successor successor = {request->record, job->due_ms, job->queue_order};
+        if (!follows) return;
+        *job = *current;
+        job->successor = successor;
+    } else if (job->skips_overlap && context->queues &&
+               myco_job_queues_is_key_busy(
+                   context->queues, myco_timed_queue_name(request->key), job->job_key)) {
+        set_error(out, MYCO_EBUSY, "the schedule's previous job is unfinished");
+    } else {
+        job->may_follow = false;
+        out->discards_dead_job = current != NULL;
+    }
+    out->op = MYCO_TIMED_PUT;
+}
+
 static void add_timed_item(struct myco_timed_outcome *out, const struct myco_timed_request *request,
     const struct myco_timed_record *current, const struct myco_timed_context *context)
 {
     struct myco_timed_record *new_record = &out->record;
-    if (!myco_timed_read(request->record, new_record)) {
+    if (!myco_timed_read(request->record, new_record) || new_record->successor.record.size) {
         myco_err(&out->err, MYCO_EPROTO, "the delayed message, schedule or job is malformed");
         return;
     }
     if (check_new_record(new_record, &out->err)) return;
-    if (current && new_record->kind == MYCO_TIMED_JOB && current->state != MYCO_JOB_DEAD) return;
     new_record->created_ms = context->now_ms;
     new_record->queue_order = context->job_sequence;
-    if (new_record->kind == MYCO_TIMED_CRON) {
+    if (new_record->kind == MYCO_TIMED_QUEUE) {
+        set_queue(out, current, new_record->limits, current && current->is_paused);
+    } else if (new_record->kind == MYCO_TIMED_CRON) {
         add_cron(out, current, context);
-        return;
-    }
-    if (new_record->due_ms > (request->is_due_relative ? 0 : context->now_ms) + DELAY_MS_MAX)
+    } else if (new_record->due_ms >
+               (request->is_due_relative ? 0 : context->now_ms) + DELAY_MS_MAX) {
         myco_err(&out->err, MYCO_EINVAL, "the due time is more than ten years in the future");
-    else if (request->is_due_relative)
-        new_record->due_ms += context->now_ms;
-    out->op = MYCO_TIMED_PUT;
+    } else {
+        if (request->is_due_relative) new_record->due_ms += context->now_ms;
+        if (new_record->kind == MYCO_TIMED_JOB)
+            add_job(out, request, current, context);
+        else
+            out->op = MYCO_TIMED_PUT;
+    }
 }
 
 static bool has_same_job_options(
@@ -173,7 +238,8 @@ static bool has_same_job_options(
 {
     return a->pushes_job == b->pushes_job && a->priority == b->priority &&
            a->retries == b->retries && a->timeout_ms == b->timeout_ms &&
-           a->backoff_ms == b->backoff_ms;
+           a->backoff_ms == b->backoff_ms && a->skips_overlap == b->skips_overlap &&
+           myco__bytes_equal(a->job_key, b->job_key);
 }
 
 /* Returns true if the same schedule was declared again, so that nothing needs to be logged. */
@@ -192,7 +258,7 @@ static void set_paused(
     struct myco_timed_outcome *out, bool paused, const struct myco_timed_context *context)
 {
     if (out->record.kind != MYCO_TIMED_CRON) {
-        set_error(out, MYCO_EINVAL, "only a schedule can be paused");
+        set_error(out, MYCO_EINVAL, "only a schedule or a whole queue can be paused");
         return;
     }
     if (out->record.is_paused == paused) return;
@@ -214,33 +280,57 @@ static void make_due_now(struct myco_timed_outcome *out, const struct myco_timed
     out->op = MYCO_TIMED_PUT;
 }
 
-/* Deletes a record. Fails for a delayed message that is due: it may already have been published. */
-static void remove_timed_item(struct myco_timed_outcome *out,
-    const struct myco_timed_record *current, const struct myco_timed_context *context)
+static bool occupies_limited_slot(const struct myco_timed_request *request,
+    const struct myco_timed_record *job, const struct myco_timed_context *context)
 {
-    if (current->kind == MYCO_TIMED_DELAYED && current->due_ms <= context->now_ms)
+    if (job->kind != MYCO_TIMED_JOB || job->state != MYCO_JOB_RUNNING || !context->queues)
+        return false;
+    struct myco_queue_limits limits =
+        myco_job_queues_find(context->queues, myco_timed_queue_name(request->key)).limits;
+    return limits.concurrency || (limits.key_concurrency && job->job_key.size);
+}
+
+/* Deletes a record, and a job's successor. A delayed message that is due may already have been
+ * published. A job's handler takes time to stop, and counts against the limits until then. */
+static void remove_timed_item(struct myco_timed_outcome *out,
+    const struct myco_timed_request *request, const struct myco_timed_record *current,
+    const struct myco_timed_context *context)
+{
+    if (current->kind == MYCO_TIMED_DELAYED && current->due_ms <= context->now_ms) {
         set_error(out, MYCO_ENOTFOUND,
             "too late to cancel the delayed message: it is already being published");
-    else
+    } else if (current->is_cancelled && !current->successor.record.size) {
+        set_error(out, MYCO_ENOTFOUND, "the job is already cancelled, and its handler is stopping");
+    } else if (occupies_limited_slot(request, current, context)) {
+        out->op = MYCO_TIMED_PUT;
+        out->record.is_cancelled = true;
+        out->record.successor = (struct myco_job_successor){0};
+    } else {
         out->op = MYCO_TIMED_DEL;
+    }
 }
 
 void myco_timed_apply(const struct myco_timed_request *request,
     const struct myco_timed_record *current, const struct myco_timed_context *context,
     struct myco_timed_outcome *out)
 {
+    bool is_pause_or_resume =
+        request->verb == MYCO_TIMED_PAUSE || request->verb == MYCO_TIMED_RESUME;
     memset(out, 0, sizeof *out);
     if (request->verb == MYCO_TIMED_ADD) {
         add_timed_item(out, request, current, context);
         if (out->op == MYCO_TIMED_PUT && is_schedule_unchanged(current, &out->record))
             out->op = MYCO_TIMED_KEEP;
+    } else if (is_pause_or_resume && myco_timed_key_is_of_kind(request->key, MYCO_TIMED_QUEUE)) {
+        set_queue(out, current, current ? current->limits : (struct myco_queue_limits){0},
+            request->verb == MYCO_TIMED_PAUSE);
     } else if (!current) {
         set_error(out, MYCO_ENOTFOUND,
             "no such delayed message, schedule or job: it may have finished or been cancelled");
     } else {
         out->record = *current;
         switch (request->verb) {
-        case MYCO_TIMED_REMOVE: remove_timed_item(out, current, context); break;
+        case MYCO_TIMED_REMOVE: remove_timed_item(out, request, current, context); break;
         case MYCO_TIMED_PAUSE:
         case MYCO_TIMED_RESUME: set_paused(out, request->verb == MYCO_TIMED_PAUSE, context); break;
         case MYCO_TIMED_NOW: make_due_now(out, context); break;
@@ -258,29 +348,22 @@ bool myco_timed_request_is_query(const struct myco_timed_request *request)
     return request->verb == MYCO_TIMED_LIST || request->verb == MYCO_TIMED_QUEUES;
 }
 
-bool myco_timed_request_needs_job_control(const struct myco_timed_request *request)
-{
-    char expr[MYCO_TIMED_TEXT_MAX + 1] = "";
-    struct myco_timed_record timed;
-    struct myco_cron cron;
-    if (request->verb != MYCO_TIMED_ADD) return request->verb == MYCO_TIMED_RELEASE;
-    if (!myco_timed_read(request->record, &timed) || !timed.cron_expr.size) return false;
-    memcpy(expr, timed.cron_expr.data, timed.cron_expr.size);
-    return timed.pushes_job || (myco_cron_parse(&cron, expr, NULL) == 0 && cron.has_wrapping_range);
-}
-
 bool myco_timed_handle_due(const struct myco_timed_record *current,
     const struct myco_timed_context *context, struct myco_timed_outcome *out)
 {
+    if (current->kind != MYCO_TIMED_JOB) {
+        bool is_missed = current->kind == MYCO_TIMED_CRON &&
+                         current->missed_policy == MYCO_MISSED_SKIP &&
+                         context->now_ms - current->due_ms > MISSED_AFTER_MS;
+        myco_timed_end_run(current, context, !is_missed, out);
+        return !is_missed;
+    }
     memset(out, 0, sizeof *out);
     out->record = *current;
-    out->op = MYCO_TIMED_PUT;
-    if (current->kind == MYCO_TIMED_CRON) return handle_cron_due(current, context, out);
-    if (current->kind == MYCO_TIMED_DELAYED) {
-        out->op = MYCO_TIMED_DEL;
-        return true;
-    }
-    fail_attempt(out, current, context->now_ms, 0, false,
-        myco_str("the worker did not respond before the timeout"));
+    if (current->is_cancelled)
+        end_job(out, context->now_ms);
+    else
+        fail_attempt(out, current, context->now_ms, 0, false,
+            myco_str("the worker did not respond before the timeout"));
     return false;
 }

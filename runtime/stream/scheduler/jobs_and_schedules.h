@@ -8,17 +8,21 @@
  *                └──── backoff ────┤
  *                                  └─ out of retries ─→ dead ─ now ─→ waiting
  *
- * The keys of records are "d/ID", "c/NAME" and "j/QUEUE/ID". A published message has the id
- * KEY@INSTANT, so that receivers can discard it if a new primary publishes it again. */
+ * A running job can contain a successor with the same ID, which replaces it when it is done, dead or
+ * cancelled. A queue has a record only while it is paused or has limits.
+ *
+ * The keys of records are "d/ID", "c/NAME", "j/QUEUE/ID" and "q/QUEUE/". A published message has the
+ * id KEY@INSTANT, so that receivers can discard it if a new primary publishes it again. */
 #pragma once
 
 #include "base/buf.h"
 #include "base/time_zone.h"
+#include "wire/feature.h"
 
 #define MYCO_TIMED_KEY_LENGTH_MAX 170
 #define MYCO_TIMED_TEXT_MAX       255 /* For a reason, a note or a cron expression. */
 
-enum myco_timed_kind { MYCO_TIMED_DELAYED = 1, MYCO_TIMED_CRON, MYCO_TIMED_JOB };
+enum myco_timed_kind { MYCO_TIMED_DELAYED = 1, MYCO_TIMED_CRON, MYCO_TIMED_JOB, MYCO_TIMED_QUEUE };
 enum myco_job_state { MYCO_JOB_WAITING, MYCO_JOB_RUNNING, MYCO_JOB_DEAD };
 
 /* A decoded record. Its slices point into the bytes that it was read from. */
@@ -31,7 +35,7 @@ struct myco_timed_record {
     /* For schedules: */
     struct myco_slice cron_expr; /* For example "0 3 * * * Europe/Berlin". */
     enum myco_missed missed_policy;
-    bool is_paused;
+    bool is_paused; /* Also for queues. */
     uint64_t last_fired_ms, fired_count, skipped_count;
     bool pushes_job; /* The schedule pushes a job (options below) to the queue in `subject`. */
     /* For jobs: */
@@ -44,10 +48,25 @@ struct myco_timed_record {
     uint64_t node;          /* The node that runs the attempt. */
     uint8_t percent_done;   /* The progress that the worker reported. */
     struct myco_slice note; /* The worker's last note, or the reason for the failure. */
+    /* The remaining fields need the cluster feature `job_limits`. */
+    struct myco_slice job_key; /* Selects the limits per key. May be empty. */
+    bool skips_overlap;        /* The job is not added while a job with its key is unfinished. */
+    bool may_follow;           /* The job is added as the successor of a running job with its ID. */
+    bool is_cancelled;         /* The job only holds its slot of a limit, until its attempt ends. */
+    struct myco_job_successor {
+        struct myco_slice record; /* As it was pushed. Empty if there is no successor. */
+        uint64_t due_ms, queue_order;
+    } successor;
+    struct myco_queue_limits limits; /* For queues. */
 };
 
 void myco_timed_record_write(const struct myco_timed_record *timed, struct myco_buf *out);
 bool myco_timed_read(struct myco_slice bytes, struct myco_timed_record *timed); /* True if valid. */
+enum myco_feature myco_timed_record_required_feature(struct myco_slice bytes);  /* Or 0. */
+
+/* Returns QUEUE from the key "j/QUEUE/ID" or "q/QUEUE/", or an empty slice for any other key. */
+struct myco_slice myco_timed_queue_name(struct myco_slice key);
+bool myco_timed_key_is_of_kind(struct myco_slice key, enum myco_timed_kind kind);
 
 enum myco_timed_verb {
     MYCO_TIMED_ADD = 1, /* Adds or replaces a record. A job is replaced only if it is dead. */
@@ -59,11 +78,12 @@ enum myco_timed_verb {
     MYCO_TIMED_TOUCH,
     MYCO_TIMED_DONE,
     MYCO_TIMED_FAIL,
-    MYCO_TIMED_LIST, /* LIST and QUEUES only read. See core/schedule/due_items.c. */
+    MYCO_TIMED_LIST, /* LIST and QUEUES only read. See core/schedule/requests.c. */
     MYCO_TIMED_QUEUES,
-    MYCO_TIMED_RELEASE /* The job waits again, and the attempt is not counted. */
+    MYCO_TIMED_RELEASE, /* The job waits again, and the attempt is not counted. */
+    MYCO_TIMED_POSTPONE /* Like RELEASE, with a delay. */
 };
-#define MYCO_TIMED_VERB_MAX MYCO_TIMED_RELEASE
+#define MYCO_TIMED_VERB_MAX MYCO_TIMED_POSTPONE
 
 struct myco_timed_request {
     enum myco_timed_verb verb;
@@ -71,7 +91,7 @@ struct myco_timed_request {
     struct myco_slice record; /* For ADD. Its due_ms is a delay if `is_due_relative` is set. */
     bool is_due_relative;
     uint64_t fence_token; /* For TOUCH, DONE and FAIL: the attempt's token. */
-    uint64_t delay_ms;    /* For FAIL: the retry delay, or 0 for the job's usual backoff. */
+    uint64_t delay_ms;    /* For POSTPONE, and for FAIL, where 0 selects the job's backoff. */
     uint64_t node;        /* For TAKE: the node that takes the job. */
     bool disables_retry;  /* For FAIL: do not retry. */
     uint8_t percent_done;
@@ -83,11 +103,15 @@ struct myco_timed_request {
 void myco_timed_request_write(const struct myco_timed_request *request, struct myco_buf *out);
 bool myco_timed_request_read(struct myco_slice bytes, struct myco_timed_request *request);
 bool myco_timed_request_is_query(const struct myco_timed_request *request);
-bool myco_timed_request_needs_job_control(const struct myco_timed_request *request);
+/* Returns the newest cluster feature that the request needs besides `timed`, or 0. */
+enum myco_feature myco_timed_request_required_feature(const struct myco_timed_request *request);
+
+struct myco_job_queues;
 
 struct myco_timed_context {
     uint64_t now_ms;       /* The shard's clock, myco_shard_log_time_ms(). */
     uint64_t job_sequence; /* Increases within the shard. It orders jobs and attempts. */
+    const struct myco_job_queues *queues; /* The shard's queues (job_queues.h), or NULL. */
     /* Returns a time zone that is valid until the next call, or NULL with `err` set. */
     const struct myco_zone *(*load_zone)(const char *name, struct myco_err *err, void *data);
     void *data;
@@ -102,6 +126,8 @@ struct myco_timed_outcome {
     const char *reason;              /* A static message, or NULL if `err` has the message. */
     struct myco_err err;
     uint64_t changed_count; /* 1 if something changed, and otherwise 0. */
+    bool discards_dead_job; /* The record replaces a job that has failed permanently. */
+    bool was_cancelled;     /* The worker's report is logged, but its result is ENOTFOUND. */
 };
 
 /* Applies a request to `current`, which is NULL if there is no record. The outcome's errors include
@@ -114,3 +140,6 @@ void myco_timed_apply(const struct myco_timed_request *request,
  * applied. *outcome is also set on false, which means a skipped firing or a timed-out job. */
 bool myco_timed_handle_due(const struct myco_timed_record *current,
     const struct myco_timed_context *context, struct myco_timed_outcome *outcome);
+/* Ends the run of a delayed message or schedule that is due, as one that has fired or was skipped. */
+void myco_timed_end_run(const struct myco_timed_record *current,
+    const struct myco_timed_context *context, bool has_fired, struct myco_timed_outcome *outcome);

@@ -131,7 +131,7 @@ static void test_refused(struct myco *node)
         .size = sizeof later, .verb = MYCO_SCHEDULE_PUSH, .data = myco_str("7")};
     is_int(
         myco_schedule(node, &later, NULL, &err), MYCO_EINVAL, "a job without a queue is refused");
-    is_str(err.message, "a job requires a queue name", "with the reason");
+    is_str(err.message, "this operation requires the name of a job queue", "with the reason");
     later.queue = "a.b";
     is_int(myco_schedule(node, &later, NULL, &err), MYCO_EINVAL, "so is a name that is none");
     later.size = 8;

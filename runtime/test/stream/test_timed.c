@@ -228,7 +228,7 @@ static void put(struct myco_due_index *due_index, const char *key, struct myco_t
 {
     timed.due_ms = due_ms;
     timed.queue_order = ++world.job_sequence;
-    myco_due_index_put(due_index, myco_str(key), &timed, world.job_sequence);
+    myco_due_index_put(due_index, myco_str(key), &timed, world.job_sequence, 0);
 }
 
 static const char *name(const struct myco_due_index_item *item)
@@ -241,7 +241,7 @@ static const char *name(const struct myco_due_index_item *item)
 
 static void test_due_index(void)
 {
-    struct myco_due_index *due_index = myco_due_index_new();
+    struct myco_due_index *due_index = myco_due_index_new(0);
     struct myco_timed_record later = {.kind = MYCO_TIMED_DELAYED}, urgent = a_job;
     struct myco_job_queue_stats queue;
     uint32_t cursor = 0;
@@ -260,32 +260,29 @@ static void test_due_index(void)
         name(myco_due_index_pop_due(due_index, 1025)), "d/a", "what was not changed comes again");
     put(due_index, "j/q/1", a_job, 1), put(due_index, "j/q/2", a_job, 2),
         put(due_index, "j/q/3", urgent, 3);
-    for (int i = 0; i < 3; i++) {
-        const struct myco_due_index_item *item = myco_due_index_pop_due(due_index, 1100);
-        is_str(myco_due_index_mark_ready(due_index, item), "q", "a job is ready");
-    }
-    is_str(name(myco_due_index_take_job(due_index, myco_str("q"), 1100)), "j/q/3",
-        "the urgent one first");
+    is_str(name(myco_due_index_next_job(due_index, myco_str("q"))), "-", "no job is due yet");
+    for (int i = 0; i < 3; i++) myco_due_index_pop_due(due_index, 1100);
     is_str(
-        name(myco_due_index_take_job(due_index, myco_str("q"), 1100)), "j/q/1", "then as pushed");
-    is_str(name(myco_due_index_take_job(due_index, myco_str("r"), 1100)), "-",
-        "of another queue none");
-    myco_due_index_remove(due_index, myco_str("j/q/2"));
-    is_str(name(myco_due_index_take_job(due_index, myco_str("q"), 1100)), "-",
-        "a cancelled one is gone");
-    ok(myco_job_queue_stats(due_index, &cursor, &queue) && queue.waiting == 2, "the queue counts");
+        name(myco_due_index_next_job(due_index, myco_str("q"))), "j/q/3", "the urgent one first");
+    myco_due_index_remove(due_index, myco_str("j/q/3"));
+    is_str(name(myco_due_index_next_job(due_index, myco_str("q"))), "j/q/1", "then as pushed");
+    is_str(name(myco_due_index_next_job(due_index, myco_str("r"))), "-", "of another queue none");
+    ok(myco_job_queues_each(myco_due_index_queues(due_index), &cursor, &queue) &&
+            queue.waiting == 2,
+        "the queue counts");
     myco_due_index_remove(due_index, myco_str("j/q/1")),
-        myco_due_index_remove(due_index, myco_str("j/q/3"));
+        myco_due_index_remove(due_index, myco_str("j/q/2"));
     cursor = 0;
-    ok(!myco_job_queue_stats(due_index, &cursor, &queue), "and goes with its last job");
+    ok(!myco_job_queues_each(myco_due_index_queues(due_index), &cursor, &queue),
+        "and goes with its last job");
     is_int(myco_due_index_count(due_index), 2, "two are left");
-    is_int(myco_due_index_count_jobs(due_index, MYCO_JOB_WAITING), 0, "and no job");
+    is_int(myco_due_index_count_kind(due_index, MYCO_TIMED_JOB), 0, "and no job");
     myco_due_index_free(due_index);
 }
 
 static void test_many(void)
 {
-    struct myco_due_index *due_index = myco_due_index_new();
+    struct myco_due_index *due_index = myco_due_index_new(0);
     struct myco_timed_record later = {.kind = MYCO_TIMED_DELAYED};
     char key[16];
     uint64_t last = 0;

@@ -235,6 +235,10 @@ static int work(void)
     await(myco_job_finish(job, MYCO_JOB_DONE, NULL, &err));
     await(myco_worker_next_async(worker, WAIT_MS, on_job, NULL));
     await(myco_job_finish_async(job, MYCO_JOB_RELEASE, NULL, on_result, NULL));
+    check(myco_worker_next(worker, WAIT_MS, &job, &err));
+    check(myco_job_finish_delayed(job, MYCO_JOB_RELEASE, 1, NULL, &err));
+    check(myco_worker_next(worker, WAIT_MS, &job, &err));
+    await(myco_job_finish_delayed_async(job, MYCO_JOB_RELEASE, 1, NULL, on_result, NULL));
     myco_worker_stop(worker);
     myco_worker_close(worker);
     return 0;

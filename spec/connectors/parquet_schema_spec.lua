@@ -8,6 +8,8 @@ local json <const> = require "mycorrizal.json"
 local once <const> = require "spec.support.workflow_once"
 local parquet <const> = require "spec.support.parquet"
 local parquet_output <const> = require "connectors.file.parquet_output"
+local parquet_spool <const> = require "mycorrizal.connector.parquet_spool"
+local record <const> = require "mycorrizal.record"
 local s3 <const> = require "spec.support.s3"
 local uv <const> = require "luv"
 
@@ -158,6 +160,38 @@ describe("the Parquet files of one destination", function()
     assert.equal("int64 1; string x", column "id")
   end)
 
+  it("have separate columns for each directory, unless directories differ only in a time", function()
+    local to_lake <const> = steps(nil, "{k}/{at:%Y/%m}/{day}/part.parquet")
+    local function event(k, month, x)
+      return ('{"k":"%s","at":"2026-0%d-01T00:00:00Z","day":"2026-0%d-01",%s}\n'):format(k, month, month, x)
+    end
+    input(event("a", 1, '"x":0.5,"own":1') .. event("b", 1, '"x":"text"'))
+    once.succeed(folder, to_lake)
+    input(event("a", 2, '"x":1'))
+    once.succeed(folder, to_lake)
+    helper.remove(folder .. "/flow.myco") -- The types must now come from the files of earlier months.
+    for i = 1, 2 do helper.remove(("%s/%d.in"):format(folder, i)) end
+    input(event("b", 3, '"x":"more"') .. event("a", 3, '"x":2'))
+    once.succeed(folder, to_lake)
+    assert.equal("double 0.5; double 1.0; double 2.0; string text; string more", column("x", "*/*/*/*/*.parquet"))
+    assert.equal("-; -", column("own", "b/*/*/*/*.parquet"))
+  end)
+
+  it("store the columns of a bounded number of directories, and read the others from their files", function()
+    local series <const> = parquet_spool.series({ path = "{k}/x.parquet", template = true, schema_changes = "add" }, {})
+    local batch <const>, encoders <const> = record.engine():rows { { x = 1 } }, {}
+    for i = 1, 300 do
+      encoders[i] = series:encoder(series:group_name(batch, "/" .. i))
+      assert(encoders[i]:encode(batch, nil, true))
+      if i > 1 then encoders[i]:finish() end
+    end
+    local columns <const> = series:state().columns
+    assert.same({ "/1" }, { next(columns), (next(columns, "/1")) })
+    local searches = 0
+    assert(series:adopt_group_types("/2", function() searches = searches + 1 end))
+    assert.equal(1, searches)
+  end)
+
   it("remember the values of an unfinished file across a crash", function()
     assert(uv.fs_mkdir(folder .. "/own", 493))
     local context <const> = { folder = folder .. "/own", base = folder }
@@ -241,5 +275,14 @@ describe("the Parquet files of one destination", function()
     helper.remove(folder .. "/flow.myco")
     helper.write(folder .. "/4.in", '{"_table":"b","id":0.5}\n')
     assert.matches("column 'id' has the type INT64", once.run(folder, by_table).err)
+    local by_field <const> = by_table:gsub("t/{_table}", "f/{k}")
+    helper.write(folder .. "/4.in", '{"k":"a","id":"x"}\n')
+    for _, line in ipairs { "", '{"k":"b","id":1}\n' } do
+      helper.remove(folder .. "/flow.myco")
+      helper.write(folder .. "/5.in", line)
+      once.succeed(folder, by_field)
+    end
+    parquet.download(client, "f/b/", folder .. "/b")
+    assert.equal("int64 1", column("id", "b/*"))
   end)
 end)

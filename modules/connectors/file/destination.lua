@@ -36,6 +36,7 @@ local M <const> = {}
 ---@field private compressor connectors.file.compressor?
 ---@field private output connectors.file.output?
 ---@field private workbook connectors.file.workbook? The workbook that is being written to `output`.
+---@field data_set { name: string, root: string, pattern: string }? See FieldTemplate:data_set_of().
 ---@field private series myco.parquet_series
 ---@field private mark connectors.file.mark? The identity and size of the output file at its last fsync.
 ---@field private finished string[] Complete files that keep a hidden name until the checkpoint is stored.

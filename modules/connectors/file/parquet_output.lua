@@ -14,14 +14,31 @@ local function close_at_scope_exit(descriptor)
   return descriptor and setmetatable({}, { __close = function() file.close(descriptor) end })
 end
 
-local function find_existing_types(target)
-  local directory <const> = target:match "^.*/"
-  local first_path
-  for name in file.entries(directory) do
-    local path <const> = directory .. name
-    local is_finished <const> = path == target or name:sub(1, 1) ~= "." and output_paths.is_derived_from(path, target)
-    if is_finished and (not first_path or path < first_path) then first_path = path end
+-- Returns the first finished file below `directory` that fits `pattern`, in which `{}` stands for a part of a name.
+local function find_first_file(directory, pattern, target_name)
+  local wanted <const>, rest <const> = pattern:match "^([^/]*)/*(.*)$"
+  if rest ~= "" and not wanted:find("{}", 1, true) then
+    return find_first_file(directory .. wanted .. "/", rest, target_name)
   end
+  local names <const>, name_pattern <const> = {}, "^" .. wanted:gsub("%p", "%%%0"):gsub("%%{%%}", ".*") .. "$"
+  for name in file.entries(directory) do
+    local fits <const> = name:find(name_pattern)
+      or rest == "" and output_paths.is_derived_from(directory .. name, directory .. target_name)
+    names[#names + 1] = (name == wanted or fits and name:sub(1, 1) ~= ".") and name or nil
+  end
+  table.sort(names)
+  for _, name in ipairs(names) do
+    local path = directory .. name ---@type string?
+    if rest ~= "" then path = find_first_file(path .. "/", rest, target_name) end
+    if path then return path end
+  end
+  return nil
+end
+
+local function find_existing_types(destination)
+  local directory <const>, name <const> = destination.path:match "^(.*/)(.*)$"
+  local data_set <const> = destination.data_set or { root = directory, pattern = name }
+  local first_path <const> = find_first_file(data_set.root, data_set.pattern, name)
   if not first_path then return false end
   local descriptor <const>, reason = file.open(first_path, "r")
   if not descriptor then return nil, reason, "EDENIED" end
@@ -38,10 +55,11 @@ end
 ---@return string? message
 ---@return string? code
 function M.write(destination, batch, types)
-  local is_ready <const>, problem, err_code =
-    destination.series:adopt_types(batch, find_existing_types, destination.path)
+  local series <const>, writer <const> = destination.series, destination.writer
+  writer.group = writer.group or series:group_name(batch, destination.data_set and destination.data_set.name)
+  local is_ready <const>, problem, err_code = series:adopt_group_types(writer.group, find_existing_types, destination)
   if not is_ready then return nil, problem, err_code end
-  local buffer <const>, message, code = destination.writer:encode_to_buffer(batch, types, destination.output.size == 0)
+  local buffer <const>, message, code = writer:encode_to_buffer(batch, types, destination.output.size == 0)
   if not buffer then return nil, message, code end
   return destination.output:add(buffer)
 end

@@ -205,9 +205,13 @@ function M.would(options, context, batch)
   return failures
 end
 
-local function write_rows(self, path, rows)
+local function write_rows(self, path, row_group, rows)
   local target <const>, message, code = output_file_for(self, path)
   if not target then return nil, message, code end
+  if not target.handle.data_set then
+    local name <const>, pattern <const> = self.template:data_set_of(row_group)
+    target.handle.data_set = { name = name, root = self.root .. "/", pattern = pattern:sub(self.fixed_size + 1) }
+  end
   self.use_counter = self.use_counter + 1
   target.last_used, target.is_dirty = self.use_counter, true
   return destination.write(target.handle, rows, self.pending.at)
@@ -233,7 +237,7 @@ local function write_group(self, batch, row_group, failures)
     reject_group(row_group, problem, failures)
     return true
   end
-  local ok <const>, rejected, code = write_rows(self, path, self.template:select(batch, row_group.rows))
+  local ok <const>, rejected, code = write_rows(self, path, row_group, self.template:select(batch, row_group.rows))
   if not ok and is_file_error(path, rejected, code) then
     reject_group(row_group, rejected, failures)
     return true

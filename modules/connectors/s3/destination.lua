@@ -244,16 +244,18 @@ end
 
 function M.reached(self) return self.reached end
 
-local function adopt_types(self, batch, template)
+local function adopt_types(self, series_group, template)
   template = template:gsub("{workflow}", { ["{workflow}"] = self.context.name })
-  return self.format.series:adopt_types(batch, existing_object.find_types, self.client, template)
+  return self.format.series:adopt_group_types(series_group, existing_object.find_types, self.client, template)
 end
 
--- Like adopt_types(), for a key with the name of a table, whose objects have their own columns.
-local function adopt_table_types(self, output, batch, group)
-  local series <const>, template <const> = self.format.series, self.prefix .. group.text
-  if not (series and series.has_table_groups) or output.upload.by_template[template] then return true end
-  return adopt_types(self, self.key_fields:select(batch, group.rows), template)
+-- Like adopt_types(), for a key with fields, which select the Parquet objects that have the same columns.
+local function adopt_data_set_types(self, output, batch, group)
+  local series <const> = self.format.series
+  if not series or output.upload.by_template[self.prefix .. group.text] then return true end
+  local name <const>, pattern <const> = self.key_fields:data_set_of(group)
+  group.series_group = series:group_name(self.key_fields:select(batch, group.rows), name)
+  return adopt_types(self, group.series_group, self.prefix .. pattern)
 end
 
 -- Adds a batch to an object, and returns the records that the format rejected.
@@ -287,7 +289,7 @@ local function add_records_by_key(self, output, batch, batch_span)
   local key_groups <const>, rejected_rows <const> = self.key_fields:group(batch)
   local unstored_groups <const> = {}
   for _, group in ipairs(key_groups) do
-    local is_ready <const>, problem, err_code = adopt_table_types(self, output, batch, group)
+    local is_ready <const>, problem, err_code = adopt_data_set_types(self, output, batch, group)
     if not is_ready then return nil, problem, err_code end
     local exists <const>, message, code = is_already_uploaded(self, self.prefix .. group.text, batch_span)
     if exists == nil then return nil, message, code end
@@ -295,8 +297,8 @@ local function add_records_by_key(self, output, batch, batch_span)
   end
   for _, group in ipairs(unstored_groups) do
     local group_batch <const> = self.key_fields:select(batch, group.rows)
-    local ok <const>, message, code =
-      output.upload:add(self.prefix .. group.text, group_batch, batch_span.types, self.format.new_encoder)
+    local ok <const>, message, code = output.upload:add(self.prefix .. group.text, group_batch, batch_span.types,
+      function() return self.format.new_encoder(group.series_group) end)
     if not ok then return nil, message, code end
     for _, failure in ipairs(group_batch:failures()) do
       rejected_rows[#rejected_rows + 1] = { row = group.rows[failure.row], reason = failure.reason }
@@ -308,8 +310,7 @@ end
 function M.write(self, batch, batch_span)
   local output = output_for_batch(self, batch_span)
   local ok, message, code = output.upload:flush_buffered()
-  local series <const> = self.format.series
-  if ok and series and not series.has_table_groups then ok, message, code = adopt_types(self, batch, self.template) end
+  if ok and self.format.series and not self.key_fields then ok, message, code = adopt_types(self, "", self.template) end
   if not ok then return nil, message, code end
   local rejected_rows
   if self.key_fields then

@@ -16,7 +16,7 @@ local M <const> = {}
 ---@class connectors.s3.format
 ---@field path string The template of the keys.
 ---@field series myco.parquet_series?
----@field new_encoder fun(): connectors.s3.encoder
+---@field new_encoder fun(group: string?): connectors.s3.encoder
 ---@field new_object fun(client: connectors.s3.client, key: string): connectors.s3.upload
 
 local function parquet_format(path, options, context)
@@ -26,7 +26,7 @@ local function parquet_format(path, options, context)
   local parquet_lib <const>, message, code = parquet.load_native_module()
   if not parquet_lib then return nil, message, code end
   local series <const> = parquet_spool.shared_series(options, context, context.place and context.place.parquet)
-  local function new_encoder() return series:encoder() end
+  local function new_encoder(group) return series:encoder(group) end
   local function new_object(client, key) return parquet_object.new(client, key, context.log) end
   return { path = path, series = series, new_encoder = new_encoder, new_object = new_object }
 end

@@ -135,6 +135,7 @@ end
 ---@return table<integer, string> texts The result for each row that has one.
 ---@return { row: integer, reason: string }[] failures The rows that failed, in order, as write() must return them.
 ---@return integer[] rows The rows of `texts` in order.
+---@return table<integer, string>[] values The values of each field, by row.
 function FieldTemplate:render(batch)
   local failure_reasons <const>, columns <const> = {}, {}
   for i, field in ipairs(self.fields) do columns[i] = self:values_of(field, batch, failure_reasons) end
@@ -151,7 +152,7 @@ function FieldTemplate:render(batch)
     end
     if reason then failures[#failures + 1] = { row = row, reason = reason } end
   end
-  return rendered_texts, failures, rows
+  return rendered_texts, failures, rows, columns
 end
 
 --- Groups the records of a batch by the result of the template, in the order of first appearance.
@@ -159,17 +160,34 @@ end
 ---@return { text: string, rows: integer[] }[] groups
 ---@return { row: integer, reason: string }[] failures
 function FieldTemplate:group(batch)
-  local rendered_texts <const>, failures <const>, rows <const> = self:render(batch)
+  local rendered_texts <const>, failures <const>, rows <const>, columns <const> = self:render(batch)
   local groups <const>, by_text <const> = {}, {}
   for _, row in ipairs(rows) do
     local group = by_text[rendered_texts[row]]
     if not group then
-      group = { text = rendered_texts[row], rows = {} }
+      group = { text = rendered_texts[row], rows = {}, columns = columns }
       groups[#groups + 1], by_text[group.text] = group, group
     end
     group.rows[#group.rows + 1] = row
   end
   return groups, failures
+end
+
+--- Describes the data set to which a group's file belongs: its directory, except for the parts that are times.
+---@param group { rows: integer[], columns: table<integer, string>[] } A result of group().
+---@return string name The values that select the data set, apart from `_table`. Each begins with a slash.
+---@return string pattern The group's text, with `{}` in place of the values that vary within the data set.
+function FieldTemplate:data_set_of(group)
+  local name, pieces <const> = "", table.move(self.pieces, 1, #self.pieces, 1, {})
+  local is_in_directory = false
+  for i = #self.fields, 1, -1 do
+    local field <const>, value <const> = self.fields[i], group.columns[i][group.rows[1]]
+    is_in_directory = is_in_directory or pieces[field.index + 1]:find("/", 1, true) ~= nil
+    local selects <const> = is_in_directory and not field.time and not value:find "^%d%d%d%d%-%d%d"
+    pieces[field.index] = (selects or field.name == "_table") and value or value:gsub("[^/]+", "{}")
+    if selects and field.name ~= "_table" then name = "/" .. value .. name end
+  end
+  return name, table.concat(pieces)
 end
 
 --- Returns a batch with only these rows, numbered from 1. The result is valid until the next call.

@@ -1,7 +1,7 @@
 -- Encodes records for a spool: an intermediate file that holds them until their Parquet file is complete. Its format is
--- in modules/parquet/spool.h. All spools of a destination belong to one series, which gives their files the same column
--- types (modules/parquet/column_set.h). The destination stores the series in each checkpoint, and publishes a file only
--- after the checkpoint that follows the end of its spool.
+-- in modules/parquet/spool.h. All spools of a destination belong to one series, which gives the files of each group (a
+-- table or a directory) the same column types (modules/parquet/column_set.h). The destination stores the series in each
+-- checkpoint, and publishes a file only after the checkpoint that follows the end of its spool.
 
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local parquet <const> = require "mycorrizal.io.parquet"
@@ -22,6 +22,9 @@ M.CHANGES_OPTION = {
 }
 
 local IS_UNREADABLE <const> = { ECORRUPT = true, EDENIED = true, ETOOBIG = true }
+local DIRECTORY_GROUPS_MAX <const> = 256 -- Beyond this, the types of idle directories are read from their files again.
+local GROUPS_HINT <const> = ". To give unrelated records their own columns, name their directory after a field, or "
+  .. "use {_table} in `path`"
 
 local packed_types_by_schemas <const> = setmetatable({}, { __mode = "k" })
 
@@ -57,6 +60,7 @@ end
 ---@field private sequence integer Counts its states, of which each source's checkpoint has one.
 ---@field private saved table<string, string>
 ---@field private compared table<string, true>
+---@field private unfinished table<myco.parquet_spool, true>
 ---@field private groups table<string, { columns: any, declared: table<string, myco.table_schema> }>
 local Series <const> = {}
 Series.__index = Series
@@ -78,7 +82,7 @@ function M.series(options, context, state)
   local is_restarted <const> = state ~= nil and (state.path ~= options.path or context.start == "start")
   return setmetatable({
     options = options, log = context.log, step = context.step, saved = state and state.columns or {},
-    groups = {}, sequence = state and state.sequence or 0,
+    groups = {}, sequence = state and state.sequence or 0, unfinished = setmetatable({}, { __mode = "k" }),
     has_table_groups = options.template and options.path:find "{_table[}:]" ~= nil,
     is_restarted = is_restarted, compared = merge_tables(state and not is_restarted and state.compared or nil),
   }, Series)
@@ -112,10 +116,23 @@ local function group_of(self, name)
   return self.groups[name]
 end
 
+-- Bounds the size of a checkpoint, because records can name any number of directories.
+local function forget_idle_directories(self)
+  local is_idle <const>, count = {}, 0
+  for name in pairs(merge_tables(self.saved, self.groups)) do
+    if name:find("/", 1, true) then is_idle[name], count = true, count + 1 end
+  end
+  if count <= DIRECTORY_GROUPS_MAX then return end
+  for encoder in pairs(self.unfinished) do is_idle[encoder.group] = nil end
+  self.saved = merge_tables(self.saved)
+  for name in pairs(is_idle) do self.saved[name], self.groups[name], self.compared[name] = nil, nil, nil end
+end
+
 --- Returns what a checkpoint must store, or nil if no Parquet record has been written.
 ---@return myco.parquet_series.state?
 function Series:state()
   local columns <const> = {}
+  forget_idle_directories(self)
   for name, saved in pairs(self.saved) do
     columns[name] = self.is_restarted and group_of(self, name).columns:save() or saved
   end
@@ -133,6 +150,14 @@ local function sorted_table_names(batch)
   return names
 end
 
+--- Returns the name of the group of files to which a batch belongs.
+---@param batch myco.record.batch
+---@param data_set string? The name that the path's template gives for the batch's data set.
+---@return string
+function Series:group_name(batch, data_set)
+  return (self.has_table_groups and sorted_table_names(batch)[1] or "") .. (data_set or "")
+end
+
 --- Binds the columns of a batch's group to the types of a file from before the stored state, such as one of an earlier
 --- release. Call it before the batch is encoded. It looks for a file only once for each group.
 ---@param batch myco.record.batch
@@ -142,7 +167,17 @@ end
 ---@return string? message
 ---@return string? code
 function Series:adopt_types(batch, find_types, ...)
-  local name <const> = self.has_table_groups and sorted_table_names(batch)[1] or ""
+  return self:adopt_group_types(self:group_name(batch), find_types, ...)
+end
+
+--- Like adopt_types(), for a result of group_name().
+---@param name string
+---@param find_types fun(...): string|false|nil, string?, string?
+---@param ... any
+---@return true?
+---@return string? message
+---@return string? code
+function Series:adopt_group_types(name, find_types, ...)
   if self.compared[name] then return true end
   local types <const>, message, code = find_types(...)
   if types then
@@ -157,9 +192,13 @@ function Series:adopt_types(batch, find_types, ...)
 end
 
 --- Returns the encoder of one spool. parquet.load_native_module() must have succeeded.
----@param group string? The field `group` of the encoder that began the spool.
+---@param group string? A result of group_name(), or the field `group` of the encoder that began the spool.
 ---@return myco.parquet_spool
-function Series:encoder(group) return setmetatable({ series = self, group = group }, SpoolEncoder) end
+function Series:encoder(group)
+  local encoder <const> = setmetatable({ series = self, group = group }, SpoolEncoder)
+  self.unfinished[encoder] = group and true
+  return encoder
+end
 
 local function log_warnings(series, warnings)
   for warning in warnings:gmatch "[^%z]+" do series.log("warn", ("%s: %s"):format(series.options.path, warning)) end
@@ -211,7 +250,7 @@ end
 function SpoolEncoder:encode_to_buffer(batch, types, is_first)
   local series <const>, library <const> = self.series, assert(parquet.load_native_module())
   local table_names <const> = sorted_table_names(batch)
-  self.group = self.group or series.has_table_groups and table_names[1] or ""
+  self.group, series.unfinished[self] = self.group or series:group_name(batch), true
   local group <const> = group_of(series, self.group)
   local descriptions <const> = take_new_descriptions(group, table_names, types)
   -- The columns of a complete description are in its order, and all others are in the order of the records.
@@ -226,7 +265,10 @@ function SpoolEncoder:encode_to_buffer(batch, types, is_first)
     declare_change_columns(group, description)
   end
   local warnings <const>, message, code = group.columns:adapt()
-  if not warnings then return nil, ("%s: %s"):format(series.step, message), code end
+  if not warnings then
+    return nil, ("%s: %s%s"):format(series.step, message,
+      series.options.template and self.group == "" and GROUPS_HINT or ""), code
+  end
   log_warnings(series, warnings)
   return series.buffer
 end
@@ -245,6 +287,7 @@ end
 function SpoolEncoder:finish()
   local bytes <const>, warnings <const> = group_of(self.series, self.group or "").columns:publish()
   log_warnings(self.series, warnings)
+  self.series.unfinished[self] = nil
   return bytes
 end
 

@@ -13,6 +13,7 @@ local json_response <const> = require "control.json_response"
 local msgpack <const> = require "mycorrizal.msgpack"
 local receive_records <const> = require "mycorrizal.fleet.receive_records"
 local serve_reads <const> = require "mycorrizal.fleet.serve_reads"
+local wait_while_connected <const> = require "control.wait_while_connected"
 
 local M <const> = {}
 
@@ -63,7 +64,8 @@ function RecordRoutes:handle_read(request)
   local daemon, body, receiver = parse_request(self, request)
   if not daemon then return body end
   local value, message, code = receiver:may_read(daemon, request.params.part)
-  if value then value, message, code = serve_reads.execute_read(self.node, request.params.part, body) end
+  if not value then return error_response.new(code, message) end
+  value, message, code = wait_while_connected(request, serve_reads.execute_read, self.node, request.params.part, body)
   if value == nil then return error_response.new(code, message) end
   return { headers = { ["Content-Type"] = "application/msgpack", ["Cache-Control"] = "no-store" },
     body = assert(msgpack.pack(value)) }

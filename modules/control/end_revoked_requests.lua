@@ -1,5 +1,6 @@
 -- Ends a pending request or an open event stream when its user loses a permission that it has used, or signs out.
--- Every route for users runs through here, so no route needs a check of its own.
+-- An event stream also ends when its client leaves. Every route for users runs through here, so no route needs a check
+-- of its own.
 
 local error_response <const> = require "control.error_response"
 local json <const> = require "mycorrizal.json"
@@ -53,9 +54,10 @@ local function spawn_guarded(guard, fn, ...)
   return child_task
 end
 
-local function make_stream_revocable(guard, handler, body)
+local function make_stream_revocable(guard, request, handler, body)
   return function(send)
     local _ <close> = guard
+    function request.left() guard:revoke("the client has disconnected", "ECLOSED") end
     local child_task <const> = spawn_guarded(guard, body,
       function(bytes) return not guard.refusal and send(bytes) or nil end)
     task.yield() -- the body must have started before it is cancelled, or it would not release its subscription
@@ -90,7 +92,7 @@ function M.run_revocable(node, sessions, user, request, handle, is_stream)
     return error_response.new(guard.refusal.code, guard.refusal.message)
   end
   is_streaming = response and type(response.body) == "function"
-  if is_streaming then response.body = make_stream_revocable(guard, child_task, response.body) end
+  if is_streaming then response.body = make_stream_revocable(guard, request, child_task, response.body) end
   return response
 end
 

@@ -57,8 +57,13 @@ local function parse_wait_ms(request)
 end
 
 -- Repeats read() after each change under the prefix, until has_new_etag() accepts the result or the timeout expires.
-local function wait_for_change(septum, prefix, timeout_ms, read, has_new_etag)
-  local deadline_ms <const>, has_changed, waiter = loop.now_ms() + timeout_ms, false, {}
+-- It expires immediately if the client leaves.
+local function wait_for_change(request, septum, prefix, timeout_ms, read, has_new_etag)
+  local deadline_ms, has_changed, waiter = loop.now_ms() + timeout_ms, false, {}
+  function request.left()
+    deadline_ms = 0
+    if waiter.wake then waiter.wake() end
+  end
   local watch <close>, message, code = septum:watch(prefix, function()
     has_changed = true
     if waiter.wake then waiter.wake() end
@@ -89,7 +94,7 @@ local function read_or_long_poll(self, request, septum, prefix, read)
     end
     self.long_poll_count = self.long_poll_count + 1
     local _ <close> = setmetatable({}, { __close = function() self.long_poll_count = self.long_poll_count - 1 end })
-    response, message, code = wait_for_change(septum, prefix, timeout_ms, read, has_new_etag)
+    response, message, code = wait_for_change(request, septum, prefix, timeout_ms, read, has_new_etag)
   end
   if not response then return nil, message, code end
   if not client_etag or has_new_etag(response) then return response end

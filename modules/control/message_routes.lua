@@ -9,6 +9,7 @@ local json <const> = require "mycorrizal.json"
 local json_response <const> = require "control.json_response"
 local route_authorization <const> = require "control.route_authorization"
 local text <const> = require "mycorrizal.text"
+local wait_while_connected <const> = require "control.wait_while_connected"
 
 local M <const> = {}
 
@@ -39,8 +40,8 @@ local function send_request(node, request, wait_text)
   if not wait_ms then return nil, "wait: " .. message, code end
   local timeout_ms <const> = math.max(1, math.min(wait_ms, text.duration_ms(REPLY_TIMEOUT_MAX)))
   local replies
-  replies, message, code = node.cytoplasm:gather(request.params.subject, request.body,
-    { count = 1, timeout = timeout_ms / 1000, headers = message_headers(request) })
+  replies, message, code = wait_while_connected(request, node.cytoplasm.gather, node.cytoplasm, request.params.subject,
+    request.body, { count = 1, timeout = timeout_ms / 1000, headers = message_headers(request) })
   if not replies then return nil, message, code end
   local data <const>, headers = replies[1].data, response_headers(replies[1].headers)
   local is_text <const> = type(data) == "string"

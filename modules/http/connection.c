@@ -106,12 +106,22 @@ static void reject_request(struct http_connection *connection, int status, const
     send_error(connection, status, reason, (struct myco_slice){NULL, 0});
 }
 
+void http_connection_end_input(struct http_connection *connection)
+{
+    struct http_exchange *exchange = connection->exchange;
+    connection->has_input_ended = true;
+    if (!exchange || connection->phase != HTTP_PHASE_RESPONSE) return;
+    atomic_store(&exchange->has_input_ended, true);
+    http_inbox_post(exchange->inbox, HTTP_EVENT_INPUT_ENDED, exchange);
+}
+
 static void dispatch_request(struct http_connection *connection)
 {
     struct http_exchange *exchange = connection->exchange;
     connection->phase = HTTP_PHASE_RESPONSE;
     http_socket_set_reading(connection->socket, false);
     http_socket_set_timer(connection->socket, connection->response_timeout_ms);
+    atomic_store(&exchange->has_input_ended, connection->has_input_ended);
     exchange->is_dispatched = http_inbox_post(exchange->inbox, HTTP_EVENT_REQUEST, exchange);
     if (!exchange->is_dispatched) reject_request(connection, 503, "the server is shutting down");
 }
@@ -215,14 +225,23 @@ static void begin_request(struct http_connection *connection)
     myco_buf_free(&allowed_methods);
 }
 
+/* Old clients send a CRLF between requests. Returns true if the input has the start of a request. */
+static bool skip_empty_lines(struct http_connection *connection)
+{
+    struct myco_buf *in = &connection->input;
+    while (in->size >= 2 && in->data[0] == '\r' && in->data[1] == '\n') myco_buf_drop_front(in, 2);
+    if (!in->size)
+        http_socket_set_timer(
+            connection->socket, http_server_limits(connection->server)->idle_timeout_ms);
+    return in->size > 1 || (in->size && in->data[0] != '\r');
+}
+
 /* Parses the request head and starts the request. Returns false if the head is incomplete. */
 static bool parse_head(struct http_connection *connection)
 {
     struct myco_buf *in = &connection->input;
     struct http_rejection rejection = {0};
-    while (
-        !connection->scanned_bytes && in->size >= 2 && in->data[0] == '\r' && in->data[1] == '\n')
-        myco_buf_drop_front(in, 2); /* Old clients send a CRLF between requests. */
+    if (!skip_empty_lines(connection)) return false;
     size_t head_size =
         http_head_find_end(in->data, in->size, &connection->scanned_bytes, &rejection);
     size_t size_max = http_server_limits(connection->server)->head_size_max;
@@ -327,6 +346,7 @@ void http_connection_write(struct http_connection *connection)
     while (connection->output_head && http_socket_is_flushed(connection->socket)) {
         struct http_output *output = connection->output_head;
         size_t size = output->bytes.size - output->sent_bytes;
+        if (output == connection->unsent_pongs) connection->unsent_pongs = NULL;
         if (size > WRITE_SIZE_MAX) size = WRITE_SIZE_MAX;
         if (size)
             http_socket_write(

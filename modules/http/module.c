@@ -77,6 +77,23 @@ static int fail_exchange(lua_State *L)
     return 0;
 }
 
+/* abandon(): ends the response of a client that has left, unless it is already complete. */
+static int abandon_exchange(lua_State *L)
+{
+    abort_exchange(luaL_checkudata(L, 1, EXCHANGE_METATABLE), 503,
+        "the client closed its side of the connection while it waited for the response");
+    return 0;
+}
+
+/* has_left(): returns whether the client has disconnected, or has closed its sending side. */
+static int push_has_left(lua_State *L)
+{
+    struct http_exchange *exchange = check_responder(L)->exchange;
+    lua_pushboolean(
+        L, atomic_load(&exchange->is_disconnected) || atomic_load(&exchange->has_input_ended));
+    return 1;
+}
+
 static int gc_exchange(lua_State *L)
 {
     abort_exchange(luaL_checkudata(L, 1, EXCHANGE_METATABLE), 503,
@@ -325,11 +342,12 @@ static int remove_route(lua_State *L)
 }
 
 /* take(): returns the next event, or nothing: ("request", key, exchange), ("room", key) when output
- * may resume, ("gone", key) after a disconnect, ("message", key, bytes, is_text), or ("trouble",
- * text) for an error. `key` identifies the exchange for as long as it exists. */
+ * may resume, ("gone", key) after a disconnect, ("eof", key) at the end of the client's input,
+ * ("message", key, bytes, is_text), or ("trouble", text) for an error. `key` identifies the
+ * exchange for as long as it exists. */
 static int pop_event(lua_State *L)
 {
-    static const char *const names[] = {"request", "room", "gone", "message", "trouble"};
+    static const char *const names[] = {"request", "room", "gone", "eof", "message", "trouble"};
     struct http_event event;
     if (!http_inbox_pop(check_inbox(L), &event)) return 0;
     lua_pushstring(L, names[event.kind]);
@@ -406,7 +424,8 @@ int luaopen_http(lua_State *L)
     static const luaL_Reg exchange_methods[] = {{"request", push_request},
         {"answer", send_response}, {"begin", begin_response}, {"upgrade", upgrade_to_websocket},
         {"took", consume_message}, {"send", send_chunk}, {"finish", finish_response},
-        {"fail", fail_exchange}, {"__gc", gc_exchange}, {NULL, NULL}};
+        {"fail", fail_exchange}, {"abandon", abandon_exchange}, {"has_left", push_has_left},
+        {"__gc", gc_exchange}, {NULL, NULL}};
     static const luaL_Reg functions[] = {
         {"open", open_inbox}, {"hmac", compute_hmac}, {"same", constant_time_equals}, {NULL, NULL}};
     http_share_tls_listeners(L);

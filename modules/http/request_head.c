@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/utf8.h"
 #include "platform/text.h"
 
 static bool set_rejection(struct http_rejection *rejection, int status, const char *reason)
@@ -118,7 +119,7 @@ static bool parse_target(struct http_head *head, struct myco_slice target)
 {
     const char *text = target.data;
     for (size_t i = 0; i < target.size; i++) {
-        if ((uint8_t)text[i] <= ' ' || (uint8_t)text[i] >= 0x7f) return false;
+        if ((uint8_t)text[i] <= ' ' || text[i] == 0x7f) return false;
     }
     strip_origin(&target);
     head->path = split_at(&target, '?');
@@ -142,6 +143,9 @@ static bool parse_request_line(
         return set_rejection(rejection, 505, "unsupported HTTP version: use HTTP/1.1");
     head->is_http_1_0 = ((const char *)line.data)[7] == '0';
     head->keep_alive = !head->is_http_1_0;
+    if (!myco_is_utf8(target.data, target.size))
+        return set_rejection(
+            rejection, 400, "the path or query is not valid UTF-8: percent-encode its bytes");
     if (!parse_target(head, target))
         return set_rejection(rejection, 400, "the request path is invalid");
     return true;

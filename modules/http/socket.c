@@ -45,7 +45,7 @@ void http_socket_close(struct http_socket *socket)
 static void resume(struct http_socket *socket)
 {
     http_connection_write(&socket->connection);
-    if (socket->has_input_ended && socket->wants_input) http_socket_close(socket);
+    if (socket->connection.has_input_ended && socket->wants_input) http_socket_close(socket);
 }
 
 static void run_deferred(uv_idle_t *idle)
@@ -134,8 +134,13 @@ void http_socket_shutdown_write(void *data)
 
 /* ── Reading ──
  *
- * Most clients send nothing while they wait for a response. So when the connection wants no input,
- * reading continues until it has some in its buffer, which saves two system calls per request. */
+ * When the connection wants no input, reading continues until its buffer is full. That shows when
+ * the client leaves, and saves two system calls per request. */
+
+static bool is_input_full(const struct http_socket *socket)
+{
+    return !socket->wants_input && socket->connection.input.size >= HTTP_READ_SIZE;
+}
 
 /* A socket that is neither read nor written reports no errors, but an empty send does. */
 static void check_for_reset(uv_timer_t *timer)
@@ -157,13 +162,13 @@ static bool deliver_input(struct http_socket *socket, struct myco_slice bytes)
 {
     if (!socket->tls) return http_connection_read(&socket->connection, bytes);
     struct myco_buf plain = {0};
-    socket->has_input_ended =
-        !listener_session_receive(socket->tls, bytes, &plain, &socket->queued);
+    bool has_ended = !listener_session_receive(socket->tls, bytes, &plain, &socket->queued);
     flush(socket);
     bool is_ok =
         !plain.failed && socket->queued.size <= HTTP_READ_SIZE &&
         (!plain.size || http_connection_read(&socket->connection, myco_buf_as_slice(&plain)));
     myco_buf_free(&plain);
+    if (has_ended) http_connection_end_input(&socket->connection);
     return is_ok;
 }
 
@@ -178,15 +183,16 @@ static void on_alloc(uv_handle_t *handle, size_t size, uv_buf_t *buffer)
 static void on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t *buffer)
 {
     struct http_socket *socket = stream->data;
-    bool was_wanted = socket->wants_input, is_ok = size == UV_EOF;
+    struct http_connection *connection = &socket->connection;
+    bool is_ok = size == UV_EOF;
     if (size == 0) return;
     if (size > 0)
         is_ok = deliver_input(socket, myco_bytes(buffer->base, (size_t)size));
     else
-        socket->has_input_ended = true;
-    if (!is_ok || (socket->has_input_ended && socket->wants_input))
+        http_connection_end_input(connection);
+    if (!is_ok || (connection->has_input_ended && socket->wants_input))
         http_socket_close(socket);
-    else if (socket->has_input_ended || (!was_wanted && !socket->wants_input))
+    else if (connection->has_input_ended || is_input_full(socket))
         stop_reading(socket);
 }
 
@@ -194,9 +200,9 @@ void http_socket_set_reading(void *data, bool is_enabled)
 {
     struct http_socket *socket = data;
     socket->wants_input = is_enabled;
-    if (!is_enabled && socket->is_reading && socket->connection.input.size) stop_reading(socket);
+    if (socket->is_reading && is_input_full(socket)) stop_reading(socket);
     if (!is_enabled || socket->is_reading || is_closing(socket)) return;
-    if (socket->has_input_ended) {
+    if (socket->connection.has_input_ended) {
         defer_resume(socket); /* The connection may first find another request in its buffer. */
         return;
     }

@@ -3,8 +3,9 @@
 #include "base/mem.h"
 #include "http/connection.h"
 
-#define MESSAGE_SIZE_MAX ((size_t)4 * 1024 * 1024)
-#define PING_INTERVAL_MS 30000 /* Silence before a ping, and again before disconnecting */
+#define MESSAGE_SIZE_MAX      ((size_t)4 * 1024 * 1024)
+#define UNSENT_PONGS_SIZE_MAX ((size_t)32 * 1024)
+#define PING_INTERVAL_MS      30000 /* Silence before a ping, and again before disconnecting */
 
 static void queue_frame(struct http_connection *connection, struct myco_buf *bytes, bool is_last)
 {
@@ -23,15 +24,24 @@ static void close_websocket(struct http_connection *connection, int status)
     queue_frame(connection, &bytes, true);
 }
 
-/* Handles a close or ping frame. To bound queued output, pings are ignored while there is any. */
+/* If the client does not read its pongs, only the latest ones are kept (RFC 6455, 5.5.3). */
+static void queue_pong(struct http_connection *connection, struct myco_slice payload)
+{
+    if (!connection->unsent_pongs) {
+        connection->unsent_pongs = myco_alloc(sizeof *connection->unsent_pongs);
+        http_connection_queue(connection, connection->unsent_pongs);
+    }
+    struct myco_buf *bytes = &connection->unsent_pongs->bytes;
+    if (bytes->size > UNSENT_PONGS_SIZE_MAX) myco_buf_clear(bytes);
+    http_frame_write(bytes, HTTP_FRAME_PONG, payload);
+}
+
 static void handle_control_frame(struct http_connection *connection)
 {
     const struct http_frame_parser *frames = &connection->frame_parser;
-    struct myco_buf bytes = {0};
-    if (frames->opcode == HTTP_FRAME_CLOSE) close_websocket(connection, HTTP_CLOSE_NORMAL);
-    if (frames->opcode != HTTP_FRAME_PING || connection->output_head) return;
-    http_frame_write(&bytes, HTTP_FRAME_PONG, myco_buf_as_slice(&frames->control_payload));
-    queue_frame(connection, &bytes, false);
+    if (frames->opcode == HTTP_FRAME_CLOSE) close_websocket(connection, frames->close_code);
+    if (frames->opcode == HTTP_FRAME_PING)
+        queue_pong(connection, myco_buf_as_slice(&frames->control_payload));
 }
 
 /* Passes a message to Lua. If too much is unread, pauses reading until
@@ -63,7 +73,7 @@ void http_websocket_parse_input(struct http_connection *connection)
         case HTTP_FOUND_MESSAGE: dispatch_message(connection); break;
         case HTTP_FOUND_CONTROL: handle_control_frame(connection); break;
         case HTTP_FOUND_ERROR:
-            close_websocket(connection, connection->frame_parser.error_close_code);
+            close_websocket(connection, connection->frame_parser.close_code);
             break;
         default: break;
         }
@@ -90,7 +100,8 @@ bool http_websocket_on_timeout(struct http_connection *connection)
     if (!connection->has_recent_input) {
         http_frame_write(&bytes, HTTP_FRAME_PING, (struct myco_slice){NULL, 0});
         queue_frame(connection, &bytes, false);
-        connection->is_ping_pending = true;
+        /* While reading is paused, the server would not see the client's pong. */
+        connection->is_ping_pending = !atomic_load(&connection->exchange->is_paused);
     }
     connection->has_recent_input = false;
     http_socket_set_timer(connection->socket, PING_INTERVAL_MS);

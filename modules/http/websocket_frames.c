@@ -7,7 +7,7 @@
 
 static enum http_frame_result fail_with_status(struct http_frame_parser *frames, int status)
 {
-    frames->error_close_code = status;
+    frames->close_code = status;
     return HTTP_FOUND_ERROR;
 }
 
@@ -58,9 +58,30 @@ static void unmask_payload(struct http_frame_parser *frames, const uint8_t *byte
     frames->remaining_bytes -= size;
 }
 
+/* The other statuses are unassigned, or must not be sent (RFC 6455, 7.4). */
+static bool is_close_status_valid(int status)
+{
+    return (status >= 1000 && status <= 1003) || (status >= 1007 && status <= 1014) ||
+           (status >= 3000 && status <= 4999);
+}
+
+/* The response to a close frame repeats its status. */
+static enum http_frame_result end_close_frame(struct http_frame_parser *frames)
+{
+    const struct myco_buf *payload = &frames->control_payload;
+    int status = payload->size >= 2 ? (int)read_big_endian(payload->data, 2) : HTTP_CLOSE_NORMAL;
+    if (payload->size == 1 || !is_close_status_valid(status))
+        return fail_with_status(frames, HTTP_CLOSE_PROTOCOL_ERROR);
+    if (payload->size > 2 && !myco_is_utf8(payload->data + 2, payload->size - 2))
+        return fail_with_status(frames, HTTP_CLOSE_INVALID_TEXT);
+    frames->close_code = status;
+    return HTTP_FOUND_CONTROL;
+}
+
 static enum http_frame_result end_frame(struct http_frame_parser *frames)
 {
     frames->is_in_frame = false;
+    if (frames->opcode == HTTP_FRAME_CLOSE) return end_close_frame(frames);
     if (frames->opcode >= HTTP_FRAME_CLOSE) return HTTP_FOUND_CONTROL;
     if (!frames->is_final) return HTTP_FOUND_NOTHING;
     if (frames->message_opcode == HTTP_FRAME_TEXT && !frames->is_byte_stream &&

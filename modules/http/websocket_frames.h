@@ -33,7 +33,7 @@ struct http_frame_parser {
     enum http_opcode message_opcode; /* HTTP_FRAME_CONTINUATION between messages */
     struct myco_buf message_payload; /* The message's payload so far */
     struct myco_buf control_payload; /* A control frame's payload. It may arrive mid-message */
-    int error_close_code;            /* The close status after HTTP_FOUND_ERROR */
+    int close_code;                  /* The status with which to answer an error or a close frame */
 };
 
 enum http_frame_result {

@@ -102,7 +102,7 @@ static void write_frames(struct listener_client *client, struct myco_buf *output
                 remaining < FRAME_SIZE_MAX ? remaining : FRAME_SIZE_MAX));
     }
     if (!client->is_ending) return;
-    int status = websocket->frames.error_close_code;
+    int status = websocket->frames.close_code;
     http_frame_write_close(output, status ? status : HTTP_CLOSE_NORMAL);
     websocket->phase = PHASE_CLOSED;
 }

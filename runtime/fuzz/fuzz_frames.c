@@ -32,7 +32,7 @@ static void read_all(const uint8_t *bytes, size_t size, size_t step, struct myco
             }
         } while (taken && at < came && what != HTTP_FOUND_ERROR);
     }
-    if (what == HTTP_FOUND_ERROR) myco_buf_u32(found, (uint32_t)frames.error_close_code);
+    if (what == HTTP_FOUND_ERROR) myco_buf_u32(found, (uint32_t)frames.close_code);
     http_frames_free(&frames);
 }
 

@@ -2,6 +2,7 @@
 
 local helper <const> = require "spec.support.helper"
 local http <const> = require "mycorrizal.http"
+local raw <const> = require "spec.support.raw_http"
 local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 
@@ -93,12 +94,42 @@ describe("a WebSocket", function()
       [frame(0x81, "\xff")] = 1007,                      -- no UTF-8
       ["\x82\xff" .. (">I8"):pack(5 << 20) .. "\0\0\0\0"] = 1009,
       [frame(0x88, "")] = 1000,
+      [frame(0x88, (">I2"):pack(1001))] = 1001,          -- the client's status is echoed
+      [frame(0x88, (">I2"):pack(4999) .. "für heute")] = 4999,
+      [frame(0x88, "x")] = 1002,                         -- half a status
+      [frame(0x88, (">I2"):pack(1005))] = 1002,          -- a status that must not be sent
+      [frame(0x88, (">I2"):pack(5000))] = 1002,
+      [frame(0x88, (">I2"):pack(1000) .. "\xff")] = 1007,
     } do
       local connection <close> = connect()
       connection:write(bytes)
       assert.equal("\x88\x02" .. (">I2"):pack(status), connection:read())
       assert.is_nil(connection:read())
     end
+  end)
+
+  it("answers each of several pings that arrive together", function()
+    serve()
+    local connection <close> = connect()
+    connection:write(frame(0x89, "a") .. frame(0x89, "b") .. frame(0x89, "c") .. frame(0x88, ""))
+    assert.equal("\x8a\1a\x8a\1b\x8a\1c\x88\x02\x03\xe8", raw.read_all(connection))
+  end)
+
+  it("answers pings while output is queued, and limits the memory for that", function()
+    local has_all_pings
+    serve(function(socket)
+      socket:receive()
+      task.spawn(socket.send, socket, ("x"):rep(16 << 20))
+      has_all_pings = socket:receive()
+    end)
+    local connection <close> = connect()
+    connection:write(frame(0x81, "start"))
+    connection:read()
+    connection:write(frame(0x89, ("p"):rep(100)):rep(10000) .. frame(0x89, "last") .. frame(0x81, "done"))
+    helper.wait_until("the pings to be read", 20, function() return has_all_pings end)
+    local pongs <const> = raw.read_all(connection):gsub("^x+", "")
+    assert.matches("\x8a\4last\x88\x02\x03\xe8$", pongs:sub(-20))
+    assert.is_true(#pongs < 100000)
   end)
 
   it("takes no more than is read", function()

@@ -84,6 +84,31 @@ describe("the HTTP server", function()
       end
     end)
 
+    it("may follow a CRLF that arrives in two packets", function()
+      local connection <close> = assert(stream.connect(serve().address))
+      connection:write "POST /echo HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nx\r"
+      assert.same({ 200 }, statuses(connection:read()))
+      connection:write "\nGET /absent HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
+      assert.same({ 404 }, statuses(read_all(connection)))
+    end)
+
+    it("may follow a CRLF after a pause that is longer than the time limit for headers", function()
+      local connection <close> = assert(stream.connect(serve({ patience = "200ms" }).address))
+      connection:write "POST /echo HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nx\r\n"
+      assert.same({ 200 }, statuses(connection:read()))
+      assert.equal("", read_all(assert(stream.connect(server.address)))) -- A silent connection has timed out.
+      connection:write "GET /absent HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
+      assert.same({ 404 }, statuses(read_all(connection)))
+    end)
+
+    it("may have raw UTF-8 in its path and query", function()
+      serve():route("GET", "/städte/:name", function(request)
+        return { body = request.params.name .. request.query.q }
+      end)
+      assert.equal("Köln東京", curl("--request-target", "/städte/Köln?q=東京", url).body)
+      assert.matches('"status":400.*percent%-encode', curl("--request-target", "/städte/x?q=\xff", url).body)
+    end)
+
     it("that is none is told so", function()
       serve { head = 1000 }
       for bytes, status in pairs {

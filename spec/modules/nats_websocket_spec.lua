@@ -108,6 +108,11 @@ for _, scheme in ipairs { "ws", "wss" } do
       assert.is_true(other:line() .. other:line() == data)
     end)
 
+    it("answers a close frame with the client's status", function()
+      local status <const> = (">I2"):pack(1001)
+      assert.same({ [CLOSE] = status }, (select(3, exchange(request() .. frame(CLOSE, status)))))
+    end)
+
     it("accepts only the listed origins", function()
       for origin, status in pairs {
         ["https://shop.example"] = "101", ["http://b:81"] = "101", ["http://shop.example"] = "403", null = "403",

@@ -40,9 +40,10 @@ end
 
 --- Starts nginx.
 ---@param servers table<string, string> The directives of each server, by name. LISTEN stands for its address.
+---@param shared string? Directives for all servers, such as upstream blocks.
 ---@return spec.nginx
-function M.start(servers)
-  local folder <const>, ports, blocks = helper.new_folder(), {}, {}
+function M.start(servers, shared)
+  local folder <const>, ports, blocks = helper.new_folder(), {}, { shared }
   certificates.make(folder, "localhost")
   for name, directives in pairs(servers) do
     ports[name] = clusters.free_ports(1)[1]

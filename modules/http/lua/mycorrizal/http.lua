@@ -10,16 +10,16 @@
 -- Several Lua states in one process can serve different paths on the same address, if their options are the same.
 
 local core <const> = require "mycorrizal.core"
-local format_headers <const> = require "mycorrizal.http.format_headers"
+local departure <const> = require "mycorrizal.http.departure"
 local io_socket <const> = require "mycorrizal.io.socket"
 local native <const> = require "mycorrizal.modules.native"
 local poll <const> = require "mycorrizal.io.poll"
+local responses <const> = require "mycorrizal.http.responses"
 local session_resources <const> = require "mycorrizal.util.session_resources"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local unknown_options <const> = require "mycorrizal.util.unknown_options"
 local util_handler <const> = require "mycorrizal.util.handler"
-local websocket <const> = require "mycorrizal.http.websocket"
 
 local M <const> = {}
 
@@ -56,8 +56,9 @@ local DEFAULT_OPTIONS <const> = {
 ---@field params table<string, string> Path parameters of the route, such as { name = "Ada" }.
 ---@field body string The request body.
 ---@field client string Address of the client.
----@field left fun()? A callback that your handler can set. It is called if the client disconnects before it gets the
---- response.
+---@field left fun()? A callback that your handler can set, to stop waiting. It is called once if the client disconnects
+--- before the response ends, even if that happened before you set it. A client that has closed only its sending side
+--- also counts as disconnected. That client still gets the response, unless it is deferred or an event stream.
 
 --- The HTTP response that the handler of a route returns.
 ---@class myco.http.answer
@@ -93,7 +94,7 @@ local DEFAULT_OPTIONS <const> = {
 ---@field private routes { handler: function, names: string[], pattern: string }[]
 ---@field private blocked_senders table<any, fun(is_connected: boolean)[]> by request: senders waiting for buffer space
 ---@field private sockets table<any, myco.http.socket> open WebSockets, by the key of their request
----@field private pending table<any, myco.http.request> the requests that have no response yet, by their key
+---@field private pending table<any, { left: fun()? }> by request: the object to notify if the client leaves
 ---@field private closed boolean?
 ---@field private event_task myco.task
 local Server <const> = {}
@@ -172,95 +173,10 @@ function Server:wait_for_capacity(key)
   return is_connected or nil
 end
 
-local function wake_senders(self, key, is_connected)
-  local callbacks <const> = self.blocked_senders[key]
-  self.blocked_senders[key] = nil
-  for _, callback in ipairs(callbacks or {}) do callback(is_connected) end
-end
-
-local function stream_response(self, key, exchange, response)
-  -- Without this header, nginx holds the parts back until its buffer is full.
-  local buffering_header <const> = (response.headers or {})["X-Accel-Buffering"] and "" or "X-Accel-Buffering: no\r\n"
-  local has_body <const> = exchange:begin(response.status or 200, format_headers(response.headers) .. buffering_header)
-  if not has_body then return response.body(function() return nil end) end -- It may have resources to release.
-  response.body(function(bytes)
-    local has_capacity = exchange:send(bytes)
-    if has_capacity == false then return self:wait_for_capacity(key) end
-    return has_capacity
-  end)
-  exchange:finish()
-end
-
-local function upgrade_to_websocket(self, key, exchange)
-  local socket = websocket.new(exchange, self, key)
-  if not exchange:upgrade() then
-    exchange:answer(426, "Upgrade: websocket\r\n", "this endpoint requires WebSocket version 13\n")
-    return nil
-  end
-  self.sockets[key] = socket
-  return socket
-end
-
 --- Removes a WebSocket that has closed.
 ---@param key any
 ---@private
 function Server:remove_websocket(key) self.sockets[key] = nil end
-
-local function run_socket_handler(self, key, exchange, fn)
-  local socket = upgrade_to_websocket(self, key, exchange)
-  if not socket then return end
-  local _ <close> = setmetatable({}, { __close = function() self.sockets[key] = nil end })
-  fn(socket)
-  exchange:finish()
-end
-
-local respond
-
--- Lets the handler respond later. No task or request stays in memory meanwhile, so thousands of clients can wait.
-local function defer_response(self, key, exchange, defer_fn, label)
-  local pending_response = {}
-  self.pending[key] = pending_response
-  pending_response.left = defer_fn(function(build_response)
-    if self.pending[key] ~= pending_response then return end -- The client is gone, or already has a response.
-    self.pending[key] = nil
-    util_handler.start(self, respond, self, key, exchange, build_response, label)
-  end)
-end
-
-local function send_response(self, key, exchange, response, label)
-  if response == nil then response = {} end
-  if type(response) ~= "table" then
-    error("an HTTP handler must return a table with the fields status, headers and body", 0)
-  end
-  if response.later then return defer_response(self, key, exchange, response.later, label) end
-  if response.socket then return run_socket_handler(self, key, exchange, response.socket) end
-  if response.listener then
-    local socket = upgrade_to_websocket(self, key, exchange)
-    return socket and socket:listen(response.listener(socket))
-  end
-  if type(response.body) == "function" then return stream_response(self, key, exchange, response) end
-  local status = response.status or response.body and 200 or 204
-  exchange:answer(status, format_headers(response.headers), response.body)
-end
-
--- Runs a handler. A streamed, deferred or WebSocket response starts at once, because it may depend on the handler's
--- child tasks. Any other response is returned, so that it is sent only if those tasks succeed.
-local function run_handler(self, key, exchange, build_response, label)
-  local response <const>, message <const>, code <const> = build_response()
-  if not response and message ~= nil then return nil, message, code end
-  local is_long_lived <const> = type(response) == "table"
-    and (response.later or response.socket or response.listener or type(response.body) == "function")
-  if not is_long_lived then return { response } end
-  send_response(self, key, exchange, response, label)
-end
-
--- Runs the handler and sends its response. A failure is logged, and the client gets status 500 without the reason.
-function respond(self, key, exchange, build_response, label)
-  local name <const> = "http: " .. label
-  local ok, unsent = util_handler.notify(name, run_handler, self, key, exchange, build_response, label)
-  if ok and unsent then ok = util_handler.notify(name, send_response, self, key, exchange, unsent[1], label) end
-  if not ok then exchange:fail() end
-end
 
 local function serve_request(self, key, exchange)
   local request = exchange:request() ---@type any
@@ -268,13 +184,9 @@ local function serve_request(self, key, exchange)
   request.params, request.route = path_params(route, request.path), nil
   request.query_string = request.query
   request.query = M.parse_query(request.query_string --[[@as string?]])
-  local _ <close> = setmetatable({}, {
-    __close = function()
-      if self.pending[key] == request then self.pending[key] = nil end
-    end,
-  })
-  self.pending[key] = request
-  respond(self, key, exchange, function() return route.handler(request) end, request.method .. " " .. request.path)
+  local _ <close> = departure.watch(self.pending, key, exchange, request)
+  local label <const> = request.method .. " " .. request.path
+  responses.respond(self, key, exchange, function() return route.handler(request) end, label)
 end
 
 -- The server
@@ -289,11 +201,12 @@ local function handle_next_event(self)
     core.report("http: " .. key)
   elseif kind == "message" then
     if socket then socket:put(payload, is_text) end
+  elseif kind == "room" then
+    responses.wake_senders(self, key, true)
   else
-    wake_senders(self, key, kind == "room")
+    if kind == "gone" then responses.wake_senders(self, key, false) end
     if socket and kind == "gone" then socket:finish() end
-    if kind == "gone" then self.pending[key] = nil end
-    if pending and kind == "gone" and pending.left then pending.left() end
+    if pending then departure.notify(pending) end
   end
   return kind
 end
@@ -391,7 +304,7 @@ function Server:close()
   self.event_task:cancel()
   self.poll:close()
   self.native:close()
-  for key in pairs(self.blocked_senders) do wake_senders(self, key, false) end
+  for key in pairs(self.blocked_senders) do responses.wake_senders(self, key, false) end
   for _, socket in pairs(self.sockets) do socket:finish() end
 end
 Server.__close = Server.close

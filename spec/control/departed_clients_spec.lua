@@ -1,0 +1,114 @@
+-- Catches a route that keeps waiting after its client has left, directly or behind a proxy.
+
+local control <const> = require "spec.support.control"
+local helper <const> = require "spec.support.helper"
+local loop <const> = require "mycorrizal.io.loop"
+local nginx <const> = require "spec.support.nginx"
+local raw <const> = require "spec.support.raw_http"
+local socket <const> = require "mycorrizal.io.socket"
+local task <const> = require "mycorrizal.task"
+
+local SLOTS <const> = 1000 -- for long polls, and for event streams
+local PROMPTLY_MS <const> = 5000 -- less than the shortest keep-alive interval of an event stream
+local LONG_POLL <const> = "GET /values/shop/absent?wait=60s"
+local EVENT_STREAMS <const> = {
+  "GET /changes/shop", "GET /subjects/quiet", "GET /streams/orders/follow", "GET /events", "GET /watch?calls=/roles",
+}
+
+describe("the control plane", function()
+  local api, stop, address, proxy
+
+  setup(function()
+    api, stop = select(2, control.start(nil, "rate = 0"))
+    address = api.api:match "//([^/]+)"
+    api:sign_in()
+    api.credential = select(2, api:ask("PUT", "/users/shop", { role = "admin" })).credential
+    assert.equal(200, (api:ask("POST", "/septa", { name = "shop", shards = 1 })))
+    assert.equal(200, (api:ask("POST", "/streams", { name = "orders" })))
+    proxy = nginx.start { plain = ("LISTEN; location / { proxy_pass http://%s; }"):format(address) }
+  end)
+  teardown(function()
+    proxy:close()
+    stop()
+  end)
+
+  local function send(route, to)
+    local connection <const> = assert(socket.connect(to or address))
+    local method <const>, path <const> = route:match "^(%u+) (.*)$"
+    connection:write(("%s /api/v1%s HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer %s\r\n%s\r\n"):format(
+      method, path, api.credential, method == "GET" and 'If-None-Match: "0"\r\n' or ""))
+    return connection
+  end
+
+  -- The node cannot tell this from a closed connection, but the test can still see when the node closes its side.
+  local function leave(connection)
+    local start_ms <const> = loop.now_ms()
+    assert(connection.handle:shutdown())
+    local statuses <const> = raw.statuses(raw.read_all(connection))
+    assert.is_true(loop.now_ms() - start_ms < PROMPTLY_MS, "the node kept the connection")
+    return statuses[1]
+  end
+
+  for _, route in ipairs(EVENT_STREAMS) do
+    it("ends " .. route .. " when its client leaves", function()
+      local connection <close> = send(route)
+      assert.same({ 200 }, raw.statuses(connection:read()))
+      leave(connection)
+    end)
+  end
+
+  it("ends a long poll when its client leaves, but still reports a change", function()
+    assert.equal(304, leave(send(LONG_POLL)))
+    assert.equal(200, leave(send "GET /values/shop?wait=60s"))
+  end)
+
+  it("stops waiting for a reply when the requester leaves, but still publishes its message", function()
+    local subscriber <close> = send "GET /subjects/unanswered"
+    repeat until assert(subscriber:read()):find "ready"
+    assert.equal(504, leave(send "POST /subjects/unanswered?wait=60s"))
+    assert.matches('"subject":"unanswered"', subscriber:read())
+  end)
+
+  it("completes the write of a client that has left", function()
+    send("PUT /values/shop/written"):close()
+    helper.wait_until("the value", 10, function() return api:ask("GET", "/values/shop/written") == 200 end)
+  end)
+
+  for route, probe in pairs {
+    [LONG_POLL] = { "GET /values/shop/absent?wait=1ms", 304 }, ["GET /subjects/quiet"] = { "GET /subjects/quiet", 200 },
+  } do
+    it("frees the slots of " .. route .. ", also behind nginx", function()
+      local function probe_status(to)
+        local connection <close> = send(probe[1], to)
+        return raw.statuses(connection:read())[1]
+      end
+      local proxy_address <const> = "127.0.0.1:" .. proxy.ports.plain
+      local proxied <close>, direct <const> = send(route, proxy_address), {}
+      finally(function()
+        for _, connection in ipairs(direct) do connection:close() end
+      end)
+      helper.wait_until("nginx's request", 10, function() return probe_status(proxy_address) == probe[2] end)
+      for i = 1, SLOTS - 1 do direct[i] = send(route) end
+      helper.wait_until("all slots to be taken", 30, function()
+        direct[#direct + 1] = send(route) -- replaces a client that was rejected while a probe held the last slot
+        return probe_status() == 503
+      end)
+      proxied:close()
+      helper.wait_until("a free slot", PROMPTLY_MS / 1000, function() return probe_status() == probe[2] end)
+    end)
+  end
+
+  it("serves the concurrent first requests of several tokens", function()
+    local credentials <const>, requests <const> = {}, {}
+    for i = 1, 4 do credentials[i] = select(2, api:ask("PUT", "/users/u" .. i, { role = "admin" })).credential end
+    for i = 1, 1000 do
+      requests[i] = task.spawn(function()
+        local connection <close> = assert(socket.connect(address))
+        connection:write(("GET /api/v1/values/shop/absent HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer %s\r\n\r\n")
+          :format(credentials[i % 4 + 1]))
+        return raw.statuses(connection:read())[1]
+      end)
+    end
+    for _, request in ipairs(requests) do assert.equal(404, request:join()) end
+  end)
+end)

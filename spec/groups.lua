@@ -324,7 +324,7 @@ local groups <const> = {
       spec/control/versions_spec.lua spec/control/workflow_permissions_spec.lua spec/page/fleet.spec.js
       spec/page/frame.spec.js spec/page/many.spec.js spec/page/operations.spec.js spec/page/proxy.spec.js
       spec/page/screens.spec.js spec/page/text.spec.js spec/page/users.spec.js spec/page/work.spec.js
-      spec/page/accidents.spec.js
+      spec/page/accidents.spec.js spec/control/departed_clients_spec.lua spec/modules/http_nginx_spec.lua
       spec/control/handles_spec.lua spec/control/last_administrator_spec.lua spec/control/paused_node_spec.lua]],
   },
   {

@@ -163,6 +163,29 @@ test("a reader sees its own stream and queue, and can change neither", async () 
   await page.context().close();
 });
 
+test("a user who may read one stream opens it by name", async () => {
+  await cluster.ask("PUT", "/roles/orders-reader", { right: ["cytoplasm:read:orders"] });
+  const { credential } = await cluster.ask("PUT", "/users/ola", { role: "orders-reader" });
+  const { page } = await visit("streams", {}, credential);
+  await page.getByLabel("Open a stream by name").fill("orders", { timeout: 10000 });
+  await screenshot(page, "stream-by-name");
+  await page.keyboard.press("Enter");
+  await page.getByText("50 messages").waitFor();
+  await page.context().close();
+});
+
+test("times are shown whole, also in a wide font", async () => {
+  for (const [place, font] of ["streams", "streams/orders"].flatMap((one) => [[one], [one, "DejaVu Sans"]])) {
+    const { page } = await visit(place, { viewport: { width: 1360, height: 800 } });
+    if (font) await page.evaluate((name) => document.documentElement.style.setProperty("--sans", name), font);
+    const times = page.getByRole("cell", { name: /^\d{4}-\d\d-\d\d / });
+    await times.first().waitFor();
+    await screenshot(page, `times-${place.length}-${font}`);
+    assert.equal(await times.first().evaluate((cell) => cell.scrollWidth - cell.clientWidth), 0, `${place} ${font}`);
+    await page.context().close();
+  }
+});
+
 const LOOKS = {
   light: { colorScheme: "light" },
   dark: { colorScheme: "dark" },

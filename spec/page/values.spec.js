@@ -185,6 +185,23 @@ test("a user who may only read one septum sees its keys, and no way to change th
   assert.equal(await page.getByRole("button", { name: /^(Add|Delete|Change)/ }).count(), 0);
 });
 
+test("a list that is loading does not claim to be empty, and copies are counted as they exist", async () => {
+  const { page } = await visit({});
+  const held = new Promise((hold) => {
+    page.route(/\/values\/db\?/, hold, { times: 1 });
+  });
+  await page.reload();
+  const keys = page.getByRole("table", { name: "Keys of db" });
+  await page.getByRole("table", { name: "Septa" }).getByRole("button", { name: "db" }).waitFor();
+  await screenshot(page, "keys-loading");
+  assert.equal(await keys.locator("tbody").innerText(), "Loading…");
+  await (await held).continue();
+  await keys.getByRole("button", { name: "many" }).waitFor();
+  await page.getByRole("searchbox", { name: "Key prefix" }).fill("absent");
+  await keys.getByText("No keys found.").waitFor();
+  await page.getByRole("cell", { name: "1 of 2" }).waitFor();
+});
+
 test("the browser is accessible in both themes and on a phone", async () => {
   for (const [name, options] of Object.entries({
     light: { colorScheme: "light" },

@@ -48,7 +48,10 @@ local function list_sizes(context, args, flags)
   for _, septum in ipairs(result.value) do by_name[septum.name], septum.keys, septum.bytes = septum, 0, 0 end
   for _, hypha in ipairs(hyphae) do
     local septum <const> = by_name[hypha.septum]
-    if septum then septum.keys, septum.bytes = septum.keys + (hypha.keys or 0), septum.bytes + (hypha.bytes or 0) end
+    if septum then
+      septum.keys, septum.bytes = septum.keys + (hypha.keys or 0), septum.bytes + (hypha.bytes or 0)
+      septum.copies = math.min(septum.copies or #hypha.in_sync, #hypha.in_sync)
+    end
   end
   for _, septum in ipairs(result.value) do septum.used = part_used(septum) end
   result.columns = { "name", "kind", "keys", "bytes", "hyphae", "replicas", "ttl_ms", "level" }

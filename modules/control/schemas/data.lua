@@ -17,6 +17,8 @@ return {
       here = "SeptumUsage?",
       keys = "integer?: The number of keys in the septum. Present if the request has the parameter `sizes`.",
       bytes = "integer?",
+      copies = "integer?: The lowest number of in-sync copies that a shard has, including its primary. Present if the "
+        .. "request has the parameter `sizes`.",
       used = "number?: How full the septum (key-value bucket) is: the used fraction of its size limit or of its entry "
         .. "limit, whichever is higher.",
       primaries = "map<integer>?: A map from each node's name to the number of this septum's shards that have their "

@@ -52,8 +52,8 @@ export function keyBrowser(septum, { query, keep }) {
     blank: "No keys found.",
     columns: COLUMNS,
   });
-  const previous = button("Previous", () => load(cursors.slice(0, -1)), { kind: "small" });
-  const next = button("Next", () => load([...cursors, nextCursor]), { kind: "small" });
+  const previous = button("Previous", () => load(cursors.slice(0, -1)), { kind: "small", disabled: true });
+  const next = button("Next", () => load([...cursors, nextCursor]), { kind: "small", disabled: true });
 
   /** @param {string[]} wanted */
   async function load(wanted) {

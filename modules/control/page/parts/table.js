@@ -51,6 +51,7 @@ export function table({ label, columns, key, href, open, current, sort, blank = 
   let rows = [];
   let start = 0; // of `rows` among all
   let all = 0;
+  let hasLoaded = false;
   const view = { top: 0, height: 900, from: -1, to: -1, width: Infinity, isThin: isNarrow() };
 
   const head = h("tr");
@@ -191,7 +192,11 @@ export function table({ label, columns, key, href, open, current, sort, blank = 
     const [from, to] = inSight().map((i) => Math.max(start, Math.min(i, start + rows.length)));
     if (!isAnew && from === view.from && to === view.to) return;
     [view.from, view.to] = [from, to];
-    if (!all) fill(body, h("tr", { class: "none" }, h("td", { colspan: head.children.length }, blank)));
+    if (!all)
+      fill(
+        body,
+        h("tr", { class: "none" }, h("td", { colspan: head.children.length }, hasLoaded ? blank : "Loading…")),
+      );
     else
       fill(
         body,
@@ -243,7 +248,7 @@ export function table({ label, columns, key, href, open, current, sort, blank = 
     /** @type {number} */ count = next.length,
   ) => {
     const isMoved = from !== start || count !== all;
-    [rows, start, all] = [next, from, count];
+    [rows, start, all, hasLoaded] = [next, from, count, true];
     grid.setAttribute("aria-rowcount", String(all + 1));
     arrange();
     if (isOther && view.top) box.scrollTop = view.top = 0;

@@ -61,8 +61,8 @@ const SEPTUM_COLUMNS = [
     num: true,
     width: 74,
     wide: true,
-    by: "replicas",
-    cell: (row) => count(row.replicas + 1),
+    by: "copies",
+    cell: (row) => (row.copies <= row.replicas ? `${row.copies} of ${row.replicas + 1}` : count(row.copies)),
   },
 ];
 
@@ -166,7 +166,7 @@ function septa(context) {
   // A role can cover a septum without the permission to list them all.
   const byName = h("input", { spellcheck: "false", onchange: () => byName.value && open(byName.value) });
   const opener =
-    !may("septa") && may("scan") && h("div", { class: "open-septum" }, field("Open a septum by name", byName));
+    !may("septa") && may("scan") && h("div", { class: "open-by-name" }, field("Open a septum by name", byName));
   return [rows, opener, detail];
 }
 

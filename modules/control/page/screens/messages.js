@@ -35,7 +35,7 @@ const headersOf = (/** @type {any} */ message) =>
 const COLUMNS = [
   { id: "offset", title: "Offset", num: true, width: 96, thin: 76, cell: (row) => String(row.offset) },
   { id: "partition", title: "Partition", num: true, width: 76, thin: 60, cell: (row) => row.partition },
-  { id: "time", title: "Time", width: 196, wide: true, cell: (row) => timeOf(row.time_ms) },
+  { id: "time", title: "Time", width: 216, wide: true, cell: (row) => timeOf(row.time_ms) },
   { id: "subject", title: "Subject", width: 180, thin: 120, cell: (row) => escapeBytes(row.subject) },
   { id: "data", title: "Data", grow: true, cell: (row) => payloadPreview(row) },
   {

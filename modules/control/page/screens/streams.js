@@ -2,9 +2,10 @@
 
 import { h } from "../dom.js";
 import { bytes, clock, count, day } from "../numbers.js";
-import { choose, empty, head } from "../parts/controls.js";
+import { choose, empty, field, head } from "../parts/controls.js";
 import { list } from "../parts/list.js";
 import { address } from "../routes.js";
+import { may } from "../session.js";
 import { consumerGroups } from "./consumer-groups.js";
 import { messages } from "./messages.js";
 
@@ -22,7 +23,7 @@ const COLUMNS = [
     id: "since",
     title: "Oldest message",
     num: true,
-    width: 170,
+    width: 180,
     wide: true,
     cell: (row) => (row.since_ms ? `${day(row.since_ms)} ${clock(row.since_ms)}` : "–"),
   },
@@ -48,7 +49,16 @@ function allStreams(context) {
     context,
     drawn: (found) => found.length && (groups.hidden = false),
   });
-  return h("div", { class: "sheetless" }, head("Streams", WHAT_THEY_ARE), rows, groups);
+  // A role can cover a stream without the permission to list them all.
+  const byName = h("input", {
+    spellcheck: "false",
+    onchange: () => (location.hash = address("streams", byName.value)),
+  });
+  const opener =
+    !may("streams") &&
+    may("stream browse") &&
+    h("div", { class: "open-by-name" }, field("Open a stream by name", byName));
+  return h("div", { class: "sheetless" }, head("Streams", WHAT_THEY_ARE), rows, opener, groups);
 }
 
 /** @param {import("../routes.js").Context} context */

@@ -239,6 +239,7 @@ local groups <const> = {
       spec/connectors/parquet_conformance_spec.lua spec/connectors/s3_quota_spec.lua
       spec/connectors/s3_credentials_spec.lua spec/connectors/s3_stores_spec.lua
       spec/connectors/parquet_schema_spec.lua spec/connectors/schema_spec.lua
+      spec/released/workflows_spec.lua
       spec/connectors/slow_servers_spec.lua spec/connectors/syslog_spec.lua spec/connectors/tcp_spec.lua
       spec/connectors/unreadable_paths_spec.lua]],
   },
@@ -254,7 +255,7 @@ local groups <const> = {
       spec/connectors/sql_create_spec.lua spec/connectors/sql_create_backlog_spec.lua
       spec/connectors/sql_create_from_mysql_spec.lua spec/connectors/sql_create_values_spec.lua
       spec/connectors/sql_names_spec.lua spec/connectors/sql_source_end_spec.lua spec/connectors/tables_spec.lua
-      spec/connectors/sql_ties_spec.lua
+      spec/connectors/sql_ties_spec.lua spec/connectors/base64_columns_spec.lua
       spec/modules/changes_spec.lua spec/modules/postgres_changes_database_spec.lua
       spec/modules/postgres_changes_ddl_spec.lua spec/modules/postgres_changes_keys_spec.lua
       spec/modules/postgres_changes_random_spec.lua spec/modules/postgres_changes_safety_spec.lua

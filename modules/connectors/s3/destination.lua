@@ -310,7 +310,8 @@ end
 function M.write(self, batch, batch_span)
   local output = output_for_batch(self, batch_span)
   local ok, message, code = output.upload:flush_buffered()
-  if ok and self.format.series and not self.key_fields then ok, message, code = adopt_types(self, "", self.template) end
+  local has_one_group <const> = self.format.series and not self.key_fields
+  if ok and has_one_group then ok, message, code = adopt_types(self, "", self.template) end
   if not ok then return nil, message, code end
   local rejected_rows
   if self.key_fields then

@@ -15,6 +15,7 @@
 #include "connectors/sql/rows_private.h"
 #include "record/float.h"
 #include "record/json.h"
+#include "record/json_string.h"
 #include "record/utf8.h"
 #include "record/value.h"
 
@@ -70,6 +71,7 @@ static void read_column_definition(lua_State *L, struct row_encoder *rows, bool 
     column->definition.type_modifier = (int)record_get_integer(L, -1, "size", 0);
     column->definition.is_created_from_source = record_get_boolean(L, -1, "is_created");
     column->definition.removes_nul = record_get_boolean(L, -1, "removes_nul");
+    column->is_base64 = record_get_boolean(L, -1, "is_base64");
     column->definition.is_microseconds = record_get_boolean(L, -1, "is_microseconds");
     column->rejects_codes = is_inferred && !column->definition.is_created_from_source &&
                             is_number_kind(rows->format->kinds[column->definition.kind]);
@@ -415,6 +417,22 @@ static enum rows_write_result write_parsed_json(struct row_encoder *rows, struct
     return rows->format->write(&rows->text, batch, &value, &column->definition, &rows->reason);
 }
 
+static enum rows_write_result write_as_base64(struct row_encoder *rows, struct rec_batch *batch,
+    const struct rec_cell *cell, const struct column *column)
+{
+    struct myco_buf text = {0};
+    rec_write_base64(&text, rec_plain_text(batch, cell));
+    struct rec_cell value = {.type = REC_STRING, .size = (uint32_t)text.size};
+    if (text.size && !text.failed) value.offset = rec_batch_add_text(batch, text.data, value.size);
+    bool has_failed = text.failed || batch->failed;
+    myco_buf_free(&text);
+    if (has_failed) {
+        myco_buf_printf(&rows->reason, "the batch has no memory left to encode the bytes");
+        return ROWS_REJECTED;
+    }
+    return rows->format->write(&rows->text, batch, &value, &column->definition, &rows->reason);
+}
+
 /* Encodes a cell. Where the database would turn "" into 0 or false, writes NULL or rejects the
  * record instead. A key never becomes NULL, because the database might then generate a value. */
 static enum rows_write_result write_cell(struct row_encoder *rows, struct rec_batch *batch,
@@ -433,6 +451,8 @@ static enum rows_write_result write_cell(struct row_encoder *rows, struct rec_ba
             return ROWS_REJECTED;
         }
     }
+    if (cell->type == REC_BYTES && column->is_base64)
+        return write_as_base64(rows, batch, cell, column);
     if (cell->type == REC_STRING && column->parses_json)
         return write_parsed_json(rows, batch, cell, column);
     if (cell->type == REC_STRING && column->rejects_codes && !(cell->flags & REC_UNTYPED)) {

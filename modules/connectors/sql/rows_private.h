@@ -48,6 +48,7 @@ struct column {
     bool is_key;
     bool rejects_codes; /* Its type is a number, and was inferred, so "007" need not mean 7. */
     bool parses_json;   /* A string is JSON text, and not a JSON string. */
+    bool is_base64;     /* The column holds bytes as base64. */
     uint32_t key_index; /* The index among the key columns. */
 };
 

@@ -47,7 +47,7 @@ M.OPTIONS = {
 ---@field highest fun(): any[]|false|nil, string?, string? Returns the highest key, or false if there are no rows.
 ---@field poll (fun(): any, string?, string?)? Returns the highest `by` value that is safe to read, or nil if unchanged.
 ---@field has_nulls (fun(): boolean?, string?, string?)? Returns whether some row has NULL in the `by` column.
----@field count_ties (fun(key: any[]): integer?, string?, string?)? Counts the rows up to a key that have its `by` value.
+---@field count_ties (fun(key: any[]): integer?, string?, string?)? Counts the rows up to a key with its `by` value.
 ---@field due_ms (fun(): number?)? Returns the time until poll() should be called again, or nil if no rows are pending.
 
 ---@class myco.workflow.rows
@@ -307,8 +307,9 @@ local function wait_for_new_rows(self)
     if not ok then return nil, message, code end
     local upper_bound
     upper_bound, message, code = database.poll()
-    if not message then ok, message, code = check_ties(self, upper_bound ~= nil) end
     if message then return nil, message, code end
+    ok, message, code = check_ties(self, upper_bound ~= nil)
+    if not ok then return nil, message, code end
     local due_ms = database.due_ms()
     self.bound, self.is_last = upper_bound, is_once and (upper_bound ~= nil or due_ms == nil)
     if not upper_bound and not self.is_last and not self.has_moved then

@@ -1,6 +1,7 @@
 -- The destination of a SQL connector. It owns the session, reconnects when necessary, and writes each batch in one
 -- transaction with its position. A driver provides the statements of one database.
 
+local base64_columns <const> = require "mycorrizal.connector.base64_columns"
 local core <const> = require "mycorrizal.core"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local native <const> = require "mycorrizal.modules.native"
@@ -82,6 +83,7 @@ local function new_destination_tables(handle, library)
     return table_adapter.new {
       options = options, log = handle.context.log, library = library, dialect = driver.dialect,
       preview = driver.preview, session = function() return handle.session end,
+      is_base64 = {}, find_base64 = base64_columns.finder(handle),
       find = function(future_key) return find_table(handle, name, future_key or keys) end,
       create = function(...) return targets.create(handle.session, name, keys or {}, ...) end,
       add = function(...) return targets.add(handle.session, ...) end,

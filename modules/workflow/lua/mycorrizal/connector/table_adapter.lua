@@ -21,7 +21,7 @@ local ALTERS_PER_BATCH_MAX <const> = 100 -- the maximum number of times that a t
 ---@field columns { name: string, kind: string, size: integer?, key: boolean?, empty: string?,
 ---not_null: boolean?, is_required: boolean?, is_counter: boolean?,
 ---is_computed: boolean?, declared: string?, default: string?,
----base: string?, removes_nul: boolean?, is_microseconds: boolean?, parses_json: boolean? }[]
+---base: string?, removes_nul: boolean?, is_microseconds: boolean?, parses_json: boolean?, is_base64: boolean? }[]
 ---@field keys string[]?
 ---@field id string? the ID by which the `parents` of other tables refer to this table
 ---@field parents string[]? tables that its foreign keys refer to
@@ -60,6 +60,8 @@ local ALTERS_PER_BATCH_MAX <const> = 100 -- the maximum number of times that a t
 ---@field unnumbered table<string, boolean>? The columns whose missing automatic numbering has been logged.
 ---@field warned table<string, true>? The warnings that have been logged.
 ---@field record_creation fun(): boolean?, string?, string? Stores that the table was created; false if created before.
+---@field is_base64 table<string, boolean>? Whether a column holds its bytes as base64. See base64_columns.lua.
+---@field find_base64 function? Adds the columns that get bytes from a batch to `is_base64`; true if one holds base64.
 ---@field private has_tried_create boolean?
 local TableAdapter <const> = {}
 TableAdapter.__index = TableAdapter
@@ -100,6 +102,7 @@ function TableAdapter:load()
   warn_of_long_names(self, { self.options.table:match "^[^.]*", self.options.table:match "%.([^.]*)$" })
   for _, column in ipairs(target_table.columns) do
     column.removes_nul = self.options.nul == "remove" or nil
+    column.is_base64 = self.is_base64 and self.is_base64[column.name]
     column.is_microseconds = column.base == "interval"
       and casts.is_microseconds(self.options.casts, self.source, column.name) or nil
     local cast <const> = find_cast(self, column.name)
@@ -308,6 +311,14 @@ local function has_only_truncates(self, batch, ...)
   return not rejected[1] and not new_fields[1]
 end
 
+local function choose_encodings(self, batch)
+  if not self.find_base64 then return true end
+  local has_found <const>, message, code = self.find_base64(self, batch)
+  if has_found == nil then return nil, message, code end
+  if has_found then self.target = nil end
+  return self:load()
+end
+
 --- Loads a batch into self.rows, and creates or alters the table if allowed. Returns the rows that the table rejects.
 ---@param batch any
 ---@param ... any further arguments for rows:take()
@@ -328,6 +339,7 @@ function TableAdapter:take(batch, ...)
       ok, message, code = create_table(self, batch, ...)
       if ok then ok, message, code = self:load() end
     end
+    if ok then ok, message, code = choose_encodings(self, batch) end
     if not ok then return nil, message, code end
     local rejected, new_fields = encode_rows(self, batch, ...)
     ok, message, code = alter_table_for_records(self, batch, rejected, new_fields, added_columns)

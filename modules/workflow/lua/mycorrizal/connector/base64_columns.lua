@@ -1,0 +1,105 @@
+-- Finds the columns of a destination table that hold bytes as base64, so that each column keeps one encoding. Version
+-- 0.2.0 turned bytes into base64 strings on some routes. No stored state says which columns it has filled in that way,
+-- so their values decide, when a column first receives bytes in a run.
+
+local base64 <const> = require "mycorrizal.util.base64"
+local described_table <const> = require "mycorrizal.connector.described_table"
+local find_named <const> = require "mycorrizal.connector.find_named"
+
+local M <const> = {}
+
+local SAMPLE_ROWS <const>, SAMPLE_BYTES <const> = 100, 1024
+local ENCODED_BYTES <const> = { exec = true, enrich = true, aggregate = true, stream = true, septum = true }
+local IS_TEXT <const>, IS_BINARY <const> = { text = true, long = true }, { bytes = true, blob = true }
+
+-- Returns whether bytes that leave `step` arrived at the destination as base64 in version 0.2.0.
+local function arrived_encoded(step, destination, is_encoded)
+  if step.name == destination then return is_encoded end
+  is_encoded = is_encoded or ENCODED_BYTES[step.kind] or step.side and step.side.listens
+  for _, successor in ipairs(step.next) do
+    if arrived_encoded(successor, destination, is_encoded) then return true end
+  end
+  return false
+end
+
+-- Returns the beginnings of some of a column's values. SQLite stores raw bytes as blobs, so those are left out.
+local function read_samples(handle, target, column)
+  local session <const>, engine <const> = handle.session, handle.driver.name
+  local quote <const> = handle.driver.shadows.quote_name
+  local name <const> = quote(session, column.name)
+  local rows <const>, message, code = session:query(
+    ("select v from (select substr(%s, 1, %d) as v from %s where length(%s) > 0 limit %d) s%s"):format(name,
+      SAMPLE_BYTES, target.sql or quote(session, target.table), name, SAMPLE_ROWS,
+      engine == "sqlite" and " where typeof(v) = 'text'" or ""))
+  if not rows then return nil, message, code end
+  local samples <const> = {}
+  for i, row in ipairs(rows) do
+    local digits <const> = engine == "postgres" and column.kind == "bytes" and row[1]:sub(3)
+    samples[i] = digits and digits:gsub("..", function(byte) return string.char(tonumber(byte, 16)) end) or row[1]
+  end
+  return samples
+end
+
+-- Returns the decoded values if all of them are base64, and otherwise nil.
+local function decode_all(values)
+  local decoded <const> = {}
+  for index, value in pairs(values) do
+    decoded[index] = value and base64.decode(value) or nil
+    if value and (not decoded[index] or base64.encode(decoded[index]) ~= value) then return nil end
+  end
+  return decoded
+end
+
+-- Returns whether values that look like base64 are encoded. Raw bytes can look the same, as hexadecimal digests do.
+local function are_encoded(handle, column, samples, new_values)
+  if handle.driver.name == "sqlite" then return true end
+  if decode_all(new_values) and not decode_all(decode_all(samples)) then return false end
+  return IS_TEXT[column.kind] or table.concat(samples):find "[=+/]" ~= nil
+end
+
+local function holds_base64(handle, adapter, column, batch)
+  local label <const> = ("column %s of table %s"):format(column.name, adapter.target.table)
+  local samples <const>, message, code = read_samples(handle, adapter.target, column)
+  if code == "EDENIED" then
+    described_table.warn_once(adapter, ("cannot check whether %s holds base64, so it receives raw bytes: %s")
+      :format(label, message))
+    return false
+  end
+  if not samples then return nil, message, code end
+  if not samples[1] or not decode_all(samples) then return false end
+  local is_encoded <const> = are_encoded(handle, column, samples, batch:column(column.name))
+  described_table.warn_once(adapter, is_encoded
+    and ("%s holds base64, so bytes are written to it as base64. To store raw bytes, convert the column, and declare "
+      .. 'its field as "bytes" in `schema`'):format(label)
+    or ("%s receives raw bytes. Its values look like base64: if they are encoded, convert them"):format(label))
+  return is_encoded
+end
+
+local function examine_columns(handle, adapter, batch)
+  local is_base64 <const>, has_found = adapter.is_base64, false
+  for _, column in ipairs(adapter.target.origin and {} or adapter.target.columns) do
+    local types <const>, known <const> = {}, adapter.types and find_named(adapter.types.columns, column.name)
+    local is_open <const> = is_base64[column.name] == nil and not (known and known.is_declared)
+    if is_open and (IS_TEXT[column.kind] or IS_BINARY[column.kind]) then batch:column_types(column.name, types) end
+    if types.bytes then
+      local message, code
+      is_base64[column.name], message, code = holds_base64(handle, adapter, column, batch)
+      if message then return nil, message, code end
+      has_found = has_found or is_base64[column.name]
+    end
+  end
+  return has_found
+end
+
+--- Returns the function `find_base64` of a destination's table adapters, or nil if its bytes were never encoded.
+---@param handle myco.sql_writer.handle
+---@return (fun(adapter: myco.table_adapter, batch: myco.record.batch): boolean?, string?, string?)?
+function M.finder(handle)
+  local context <const> = handle.context
+  for _, source in ipairs(context.linked and context.linked() or {}) do
+    if arrived_encoded(source, context.step) then return function(...) return examine_columns(handle, ...) end end
+  end
+  return nil
+end
+
+return M

@@ -1,0 +1,52 @@
+-- A column that holds bytes as base64 keeps that encoding, and no other column gets it.
+
+local helper <const> = require "spec.support.helper"
+local mysql <const> = require "spec.support.mysql"
+local postgres <const> = require "spec.support.postgres"
+local workflow <const> = require "spec.support.workflow_once"
+
+local PROGRAM <const> = "{ 'exec', command = { 'cat' } }, "
+
+describe("bytes that pass through a program", function()
+  local folder
+
+  before_each(function() folder = helper.new_folder() end)
+  after_each(function() helper.remove(folder) end)
+
+  -- `as_text` is the SQL that reads a binary column as text.
+  local function check(step, ask, binary, as_text)
+    assert.equal(0, helper.run_program { "sqlite3", folder .. "/app.db", [[
+      create table files (id integer primary key, in_text blob, in_binary blob, raw blob, digest blob, unused blob);
+      insert into files select 2, v, v, v, cast('00ff' as blob), v from (select cast('hello' as blob) v)]] }.status)
+    local function copy(steps, rest)
+      helper.remove(folder .. "/flow.myco")
+      ask(([[drop table if exists files;
+        create table files (id int primary key, in_text text, in_binary %s, raw %s, digest text, unused %s);
+        insert into files values (1, 'aGk=', 'aGk=', 'hi', 'c0de', null)]]):format(binary, binary, binary))
+      local _, log <const> = workflow.succeed(folder,
+        ("{ 'sqlite', path = 'app.db', table = 'files' }, %s { %s, table = 'files' }, %s"):format(steps, step, rest))
+      return ask(("select in_text, %s, %s, digest, %s from files where id = 2"):format(
+        as_text:format "in_binary", as_text:format "raw", as_text:format "unused")), log
+    end
+    local row <const>, log <const> = copy(PROGRAM, "")
+    assert.equal("aGVsbG8=|aGVsbG8=|hello|00ff|hello", row)
+    assert.matches("column in_text of table %S*files holds base64", log)
+    assert.matches("column digest of table %S*files receives raw bytes", log)
+    assert.equal("aGVsbG8=|hello|hello|00ff|hello", (copy(PROGRAM, "schema = { in_binary = 'bytes' }")))
+    assert.equal("hello|hello|hello|00ff|hello", (copy("", "")))
+  end
+
+  it("keep the encoding of a column in PostgreSQL", function()
+    if postgres.why_not() then return pending(postgres.why_not()) end
+    local server <close> = postgres.start()
+    check(("'postgres', url = %q"):format(server.url), function(sql) return server:ask(sql) end, "bytea",
+      "encode(%s, 'escape')")
+  end)
+
+  it("keep the encoding of a column in MySQL", function()
+    if mysql.why_not() then return pending(mysql.why_not()) end
+    local server <const> = mysql.start()
+    finally(function() server:stop() end)
+    check(("'mysql', url = %q"):format(server.url), function(sql) return server:ask(sql) end, "blob", "%s")
+  end)
+end)

@@ -1,0 +1,65 @@
+-- Workflows that a release has started continue at their positions, and their output stays consistent with what that
+-- release wrote. Would catch a repeated or missing record, and a column that changes its encoding or its type.
+
+local helper <const> = require "spec.support.helper"
+local parquet <const> = require "spec.support.parquet"
+local uv <const> = require "luv"
+local workflows <const> = require "spec.released.workflows"
+
+local FIXTURES <const> = os.getenv "SPEC_RELEASED" or "spec/released"
+
+local function check_release(version, archive)
+  local folder
+
+  setup(function()
+    folder = helper.new_folder()
+    assert.equal(0, helper.run_program { "tar", "--no-same-owner", "-xf", archive, "-C", folder }.status)
+    workflows.query(folder, "app.db", workflows.AFTER)
+  end)
+  teardown(function() helper.remove(folder) end)
+
+  local function continue(name) return workflows.run(helper.build .. "/bin/mycorrizal", folder, name) end
+
+  for _, name in ipairs { "direct", "program", "lookup" } do
+    it("stores equal bytes alike in the workflow " .. name, function()
+      local log <const> = continue(name)
+      local value <const> = version == "83fa7ee6" and name ~= "direct" and "'aGVsbG//'" or "X'68656C6C6FFF'"
+      assert.equal(("%s\n"):rep(2):format(value, value),
+        workflows.query(folder, "copy.db", "select quote(content) from " .. name))
+      assert.equal(value:sub(1, 1) ~= "X", log:find "column content of table .* holds base64" ~= nil)
+    end)
+  end
+
+  for _, name in ipairs { "changes", "ties" } do
+    it("delivers the remaining rows in the workflow " .. name, function()
+      assert.matches('"written":2', continue(name))
+      local rows <const> = "select id, batch, type, day, 1.0 * number from %s order by id"
+      assert.equal(workflows.query(folder, "app.db", rows:format "events"),
+        workflows.query(folder, "copy.db", rows:format(name)))
+    end)
+  end
+
+  it("appends to text files", function()
+    continue "lines"
+    continue "table"
+    assert.equal('{"id":1,"content":"aGVsbG//"}\n{"id":2,"content":"aGVsbG//"}\n',
+      helper.read(folder .. "/files.jsonl"))
+    assert.equal("id,content\n1,aGVsbG//\n2,aGVsbG//\n", helper.read(folder .. "/files.csv"))
+  end)
+
+  it("keeps the types of a Parquet directory, and gives a new one its own", function()
+    if parquet.why_not() then return pending(parquet.why_not()) end
+    continue "lake"
+    assert.equal("double [0.5]\ndouble [2.0]\nstring ['text']\n", parquet.python(folder, [[
+      for path in sorted(glob.glob("lake/*/*/*.parquet")):
+        values = pq.ParquetFile(path).read()["value"]
+        print(values.type, values.to_pylist())]]))
+  end)
+end
+
+for version in uv.fs_scandir_next, uv.fs_scandir(FIXTURES) do
+  local archive <const> = ("%s/%s/workflows.tar.xz"):format(FIXTURES, version)
+  if uv.fs_stat(archive) then
+    describe("a workflow that was started by " .. version, function() check_release(version, archive) end)
+  end
+end

@@ -54,7 +54,7 @@ describe("a connection", function()
       assert.equal(("%s/orders.lua:3: sqlite: %s\n"):format(folder, sentence), said)
     end
     refuses("unknown connection 'warehose': did you mean warehouse?", "warehose")
-    refuses("the connection 'other' is for the postgres connector", "other")
+    refuses("the connection 'other' is for the postgres connector, but this step needs a sqlite connection", "other")
     refuses("path cannot be set in a step that uses a named connection: set it in the connection 'warehouse'",
       "warehouse", ', path = "mine.db"')
   end)

@@ -103,6 +103,29 @@ describe("a workflow's definition", function()
     assert(read [[return { { "file", path = "in.jsonl" }, { "file", path = "out.jsonl" } }]])
   end)
 
+  it("takes a second step of the source's kind for a destination if its options show that", function()
+    for steps, expected in pairs {
+      ['{ "file", path = "in.csv" }, { "file", path = "out.jsonl" }'] = { "file file-2", "file stdout" },
+      ['{ "sqlite", path = "a.db", table = "t" }, { "sqlite", path = "b.db", table = "t", create = true }'] =
+        { "sqlite sqlite-2", "sqlite stdout" },
+      ['{ "sqlite", path = "a.db", table = "t" }, { "sqlite", path = "b.sqlite", table = "t" }'] = false,
+      ['{ "file", path = "a.log" }, { "file", path = "b.log.1" }'] = false,
+      ['{ "file", path = "a.csv" }, { "file", path = "*.jsonl" }'] = false,
+    } do
+      local plan <const> = read(('return { %s, { "stdout" } }'):format(steps))
+      assert.same(expected, plan and ways(plan) or false, steps)
+    end
+  end)
+
+  it("lets a change source use a connection of its own connector or of its database", function()
+    local source <const> = 'return { { "sqlite-changes", connection = "db", tables = { "t" } }, { "stdout" } }'
+    for _, kind in ipairs { "sqlite", "sqlite-changes" } do
+      assert.same({}, select(2, read(source, { db = { kind, path = "a.db" } })) or {})
+    end
+    assert.matches("is for the file connector, but this step needs a sqlite connection",
+      select(2, read(source, { db = { "file", path = "a.db" } }))[1])
+  end)
+
   it("says all that is wrong at once, with the line", function()
     local _, problems = read [[
 return {

@@ -94,8 +94,9 @@ function M.merge(connections, step, step_options, access_level, on_problem)
   if connection and connection.is_unknown then return merged_options, true end
   if not connection then
     on_problem("connection", unknown_connection_message(connections, tostring(name)))
-  elseif connection[1] ~= (step.side.connection or step.kind) then
-    on_problem("connection", ("the connection '%s' is for the %s connector"):format(name, connection[1]))
+  elseif connection[1] ~= step.kind and connection[1] ~= step.side.connection then
+    on_problem("connection", ("the connection '%s' is for the %s connector, but this step needs a %s connection")
+      :format(name, connection[1], step.side.connection or step.kind))
   else
     for option, value in pairs(connection) do
       if option ~= 1 and step_options[option] ~= nil then

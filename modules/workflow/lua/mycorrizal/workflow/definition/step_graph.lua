@@ -59,10 +59,22 @@ local function reads_from_previous_step(step, named_as_input)
   return not connector or connector.destination and not (connector.source and named_as_input[step.name])
 end
 
+local function file_extension(path) return type(path) == "string" and path:match "%.(%a%w*)$" end
+
+-- Returns whether a step has an option that only destinations have, or converts the source's file to another format.
+local function is_meant_as_destination(step, source)
+  local read_options <const> = step.connector.source.options or {}
+  for name in pairs(step.connector.destination.options or {}) do
+    if step.given[name] ~= nil and not read_options[name] then return true end
+  end
+  local from <const>, to <const> = file_extension(source.given.path), file_extension(step.given.path)
+  return read_options.format and from and to and from ~= to and not step.given.path:find "%*"
+end
+
 -- Reports a step with the same connector as the source before it: it may be meant as a source, yet get written to.
 local function report_ambiguous_role(builder, step, previous)
   if previous.role ~= "source" or previous.kind ~= step.kind or not step.connector.source then return end
-  if builder.steps[#builder.steps].kind == step.kind then return end
+  if builder.steps[#builder.steps].kind == step.kind or is_meant_as_destination(step, previous) then return end
   local error_format = "cannot tell whether '%s' is a source or a destination: set after = {} for a source, or after = "
     .. "\"%s\" for a destination"
   builder:add_problem(error_format:format(step.name, previous.name), step.index)

@@ -182,6 +182,16 @@ describe("format detection", function()
     assert.matches("the limit is 4000", refusal("a.csv", ("a,"):rep(20000) .. "a\n"))
   end)
 
+  it("recognises the header that pandas writes for unnamed columns", function()
+    assert.same({ { column_1 = "0", ["0"] = "5", ["1"] = "6" } }, (read("a.csv", ",0,1\n0,5,6\n")))
+    for text, count in pairs {
+      [",0,1,2\n0,1.5,2,x\n1,2.5,3,y\n"] = 2, [",0\n0,7\n1,8\n"] = 2, [",0,1\na,1,2\nb,3,4\n"] = 2,
+      [",0,1\n,5,6\n1,2,3\n"] = 3, [",0,2\n0,5,6\n"] = 2, ["0,1,2\n3,4,5\n"] = 2,
+    } do
+      assert.equal(count, #read("a.csv", text), text)
+    end
+  end)
+
   it("takes the header from the specified row", function()
     assert.same({ { ["1"] = "x", ["2"] = "y" } }, (read("a", "a,b,c\n\n1;2\nx;y\n", { header = 3 })))
     assert.equal(3, #read("a.csv", "Title,,\na,b,c\n1,2,3\n", { header = false }))

@@ -75,6 +75,23 @@ static bool is_numeric_name(const struct rec_csv_row *row, const uint8_t *text, 
     return (number >= 1800 && number <= 2100) || (is_sequence && has_non_numeric_field(row, text));
 }
 
+/* Returns whether a row is ",0,1,2" above a filled first column. That is how pandas writes a table
+ * with an index and without column names. */
+static bool is_index_header(struct header_search *search, uint32_t index)
+{
+    const uint8_t *text = search->text.data;
+    const struct rec_csv_row *row = rec_sample_read_row(search, index);
+    if (row->count < 2 || row->fields[0].size) return false;
+    for (uint32_t i = 1; i < row->count; i++)
+        if (parse_small_number(text + row->fields[i].offset, row->fields[i].size) != (int)i - 1)
+            return false;
+    for (uint32_t i = index + 1; i < search->sample->row_count; i++) {
+        row = rec_sample_read_row(search, i);
+        if (!row->count || !row->fields[0].size) return false;
+    }
+    return true;
+}
+
 /* Parses a field as a year from 1900 to 2099, which may be a column heading. Otherwise 0. */
 static int parse_sheet_year(const uint8_t *text, struct rec_csv_field field)
 {
@@ -120,6 +137,7 @@ bool rec_sample_is_data_row(struct header_search *search, uint32_t index)
     const uint8_t *text = search->text.data;
     uint32_t columns = search->sample->rows[index].field_count, seen;
     if (search->table->is_sheet) return is_spreadsheet_data_row(search, index);
+    if (is_index_header(search, index)) return false;
     for (uint32_t i = 0; i < columns; i++) {
         const struct rec_csv_row *row = rec_sample_read_row(search, index);
         if (!rec_is_number_or_date(text + row->fields[i].offset, row->fields[i].size)) continue;

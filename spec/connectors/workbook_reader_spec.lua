@@ -89,6 +89,24 @@ describe("the workbook reader", function()
     assert.matches("only these columns: name, city", (select(2, read("title", { types = { zap = "text" } }))))
   end)
 
+  it("does not take a cover sheet for the data, and names the sheet that it chooses", function()
+    assert.matches("sheet 'Sheet' looks like a cover.*set `sheet`.*Data", (select(2, read "cover")))
+    assert.is_nil((select(2, read("cover", { sheet = "Sheet" }))))
+    for _, name in ipairs { "list", "summary" } do
+      local messages <const> = {}
+      assert.is_nil((select(2, read(name, { log = function(_, message) table.insert(messages, message) end }))))
+      assert.matches("reading the sheet 'Sheet'.*Data", messages[1])
+    end
+  end)
+
+  it("numbers failed records by their rows in the sheet, also in a branch", function()
+    local path <const> = helper.write(folder .. "/numbered.lua", [[return {
+      { "file", path = "cover.xlsx", sheet = "Data" }, { "cast", fields = { n = "integer" } }, { "stdout" },
+      { "keep", after = "file", fields = { "id" } }, { "file", path = "ids.jsonl" } }]])
+    local ran <const> = helper.run_program { helper.build .. "/bin/mycorrizal", "workflow", "run", path, "--once" }
+    assert.equal("4 7 9005 ", (ran.err:gsub(".-cover%.xlsx:(%d+): in step[^\n]*", "%1 "):match "^[%d ]*"), ran.err)
+  end)
+
   it("names the cause if it cannot read a workbook", function()
     for name, cause in pairs {
       doctype = "document type declaration", malformed = "not valid XML", ["missing-text"] = "string that is missing",

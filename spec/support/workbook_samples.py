@@ -76,6 +76,19 @@ for name, rows in {
         book.active.append(row)
     book.save(f"{name}.xlsx")
 
+for name, rows in {
+    "cover": [["Annual report"], [], ["Prepared by:", "Finance"], ["Confidential"]],
+    "list": [["email"], ["a@x"]],
+    "summary": [["Total sales", "count"], [12, 3]],
+}.items():
+    book = openpyxl.Workbook()
+    for row in rows:
+        book.active.append(row)
+    data = book.create_sheet("Data")
+    for row in [["Sales in May"], [], ["id", "n"], [1, "x"], [], [], [2, "y"]] + [[i, i] for i in range(3, 9000)] + [[0, "z"]]:
+        data.append(row)
+    book.save(f"{name}.xlsx")
+
 
 def links(*targets):
     return "<Relationships>%s</Relationships>" % "".join(

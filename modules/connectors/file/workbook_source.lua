@@ -11,9 +11,9 @@ local function reader_settings(options, context)
   return {
     sheet = options.sheet, header = options.header, columns = options.columns, types = options.types,
     decimal = options.decimal, declared = options.declared,
-    log = function(level, message)
-      if last_messages[level] ~= message then context.log(level, message) end
-      last_messages[level] = message
+    log = function(level, message, template)
+      if last_messages[template] ~= message then context.log(level, message) end
+      last_messages[template] = message
     end,
   }
 end

@@ -85,15 +85,14 @@ local function open_stream(self)
     local ok, message, code = download_object(self)
     if not ok then return nil, message, code end
   end
-  if self.kind == "parquet" then
-    local log <const> = self.log
-    self.log = nil -- Log only on the first open, or each reopening would repeat the warnings.
-    return parquet.open_reader(self.temp_file, log)
-  end
+  local log <const> = self.log
+  self.log = nil -- Log only on the first open, or each reopening would repeat the warnings.
+  if self.kind == "parquet" then return parquet.open_reader(self.temp_file, log) end
   local options <const> = self.settings
   local settings <const> = {
     sheet = options.sheet, header = options.header, types = options.types, columns = options.columns,
     decimal = options.decimal, declared = options.declared,
+    log = log and function(level, message) log(level, ("%s: %s"):format(self.object.key, message)) end,
   }
   local stream, message, code = decompress.new(self.temp_file, "xlsx", next(settings) and settings --[[@as any]])
   return stream, message, code == "EUNAVAILABLE" and "ECORRUPT" or code

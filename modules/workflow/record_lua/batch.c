@@ -9,6 +9,8 @@
 #include "record/writer.h"
 #include "record_lua/bindings.h"
 
+enum { RENUMBER_USERVALUE = 2 }; /* The first user value is the engine. */
+
 struct record_batch *myco__push_batch(lua_State *L, int engine)
 {
     struct record_batch **shared =
@@ -113,6 +115,18 @@ static int batch_seek(lua_State *L)
     luaL_argcheck(L, begin >= 0, 2, "the offset must not be negative");
     luaL_argcheck(L, lines >= 0, 3, "the line count must not be negative");
     rec_batch_seek(check_batch(L), (uint64_t)begin, (uint64_t)lines);
+    lua_pushnil(L);
+    lua_setiuservalue(L, 1, RENUMBER_USERVALUE);
+    return 0;
+}
+
+/* renumber(function): until the next seek(), a failure's number is function(offset). */
+static int batch_renumber(lua_State *L)
+{
+    check_batch(L);
+    luaL_checktype(L, 2, LUA_TFUNCTION);
+    lua_settop(L, 2);
+    lua_setiuservalue(L, 1, RENUMBER_USERVALUE);
     return 0;
 }
 
@@ -170,6 +184,8 @@ static int batch_copy(lua_State *L)
         lua_settop(L, 2);
     }
     if (rec_batch_copy(&copy->batch, batch)) return luaL_error(L, "out of memory");
+    lua_getiuservalue(L, 1, RENUMBER_USERVALUE);
+    lua_setiuservalue(L, -2, RENUMBER_USERVALUE);
     return 1;
 }
 
@@ -310,9 +326,16 @@ static int batch_field_names(lua_State *L)
 static void set_origin_fields(lua_State *L, struct rec_batch *batch, const struct rec_row *row)
 {
     if (row->line_size) {
-        record_set_integer(
-            L, "offset", (lua_Integer)rec_batch_input_offset(batch, row->line_offset));
-        record_set_integer(L, "number", (lua_Integer)rec_line_number(batch, row->line_offset));
+        lua_Integer offset = (lua_Integer)rec_batch_input_offset(batch, row->line_offset);
+        record_set_integer(L, "offset", offset);
+        if (lua_getiuservalue(L, 1, RENUMBER_USERVALUE) == LUA_TFUNCTION) {
+            lua_pushinteger(L, offset);
+            lua_call(L, 1, 1);
+        } else {
+            lua_pop(L, 1);
+            lua_pushinteger(L, (lua_Integer)rec_line_number(batch, row->line_offset));
+        }
+        lua_setfield(L, -2, "number");
     }
     if (row->line_size && !row->original) {
         record_set_bytes(L, "line", batch->data + row->line_offset, row->line_size);
@@ -401,6 +424,6 @@ void myco__define_batch_type(lua_State *L)
         {"column_types", myco__batch_column_types}, {"restore_types", myco__batch_restore_types},
         {"save_originals", myco__batch_save_originals},
         {"replace", myco__batch_replace_with_replies}, {"packed", myco__batch_pack_records},
-        {"summarize", myco__batch_summarize}, {NULL, NULL}};
+        {"summarize", myco__batch_summarize}, {"renumber", batch_renumber}, {NULL, NULL}};
     myco__define_record_type(L, MYCO_LUA_BATCH_METATABLE, methods, batch_gc);
 }

@@ -149,10 +149,11 @@ void myco__define_empty_map_lua_type(lua_State *L);
 int myco__engine_create_steps(lua_State *L); /* engine:steps(list) */
 int myco__engine_new_writer(lua_State *L);   /* engine:writer(format [, options]) */
 
-/* Pushes a zeroed userdata. It keeps the value at stack index `owner` alive, unless that is 0. */
+/* Pushes a zeroed userdata. Unless `owner` is 0, its first user value is the value at that stack
+ * index, and its second one is free. */
 static inline void *record_new_userdata(lua_State *L, size_t size, const char *type, int owner)
 {
-    void *userdata = memset(lua_newuserdatauv(L, size, owner != 0), 0, size);
+    void *userdata = memset(lua_newuserdatauv(L, size, owner ? 2 : 0), 0, size);
     luaL_setmetatable(L, type);
     if (!owner) return userdata;
     lua_pushvalue(L, owner);

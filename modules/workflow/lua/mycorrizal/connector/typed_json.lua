@@ -10,6 +10,7 @@ local M <const> = {}
 --- field's types that JSON lacks to `set`, and "text" if the field has strings.
 ---@field restore_types fun(self: myco.record.batch, types: table?) Applies and removes the types that join() has
 --- added. With `types`, applies those instead: { [field] = type } by the input offset of a record's line.
+---@field renumber fun(self: myco.record.batch, number_of: fun(offset: integer): integer?) See batch.c.
 ---@field save_originals fun(self: myco.record.batch) Makes failures report each record as it is now.
 ---@field keep_failures fun(self: myco.record.batch, count: integer) Undoes all but the first `count` failures.
 ---@field replace fun(self: myco.record.batch, replies: myco.record.batch, rows: table, program: table) See replies.c.

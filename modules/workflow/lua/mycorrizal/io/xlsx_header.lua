@@ -6,6 +6,7 @@ local M <const> = {}
 
 local COLUMNS_MAX <const> = 256 -- Header detection examines this many columns.
 local TEXT_EDGE_BYTES <const> = 32 -- Header detection examines this many bytes at each end of a long string.
+local COVER_ROWS_MAX <const> = 10
 
 ---@class myco.io.xlsx_row
 ---@field number integer The row's number in the sheet.
@@ -55,6 +56,20 @@ function M.find_header_row(rows, must_have_header)
   local text <const>, row_index_by_line <const> = to_csv(rows)
   local header_line <const>, has_data_above <const> = record.find_header(text, must_have_header)
   return row_index_by_line[header_line], has_data_above
+end
+
+--- Returns whether all rows of a sheet look like a cover: a title of several words, and a few lines or labelled values.
+---@param rows myco.io.xlsx_row[]
+---@return boolean
+function M.is_cover(rows)
+  if #rows > COVER_ROWS_MAX then return false end
+  for i, row in ipairs(rows) do
+    local count, first_column = 0, math.maxinteger
+    for column in pairs(row.values) do count, first_column = count + 1, math.min(first_column, column) end
+    local text <const> = row.values[first_column]
+    if count > (text:find ":%s*$" and 2 or 1) or i == 1 and count == 1 and not text:find "%S %S" then return false end
+  end
+  return true
 end
 
 --- Returns distinct column names. A column without a name is called column_N.

@@ -18,6 +18,9 @@ local EXPANSION_RATIO_MAX <const>, UNCHECKED_SIZE_MAX <const> = 200, 16 << 20
 ---@field strings string[]
 ---@field formats table<integer, myco.io.xlsx_format> By the index of the cell style.
 ---@field is_1904 boolean
+---@field sheet_name string
+---@field other_sheets string[] Unless a sheet was named: the other visible sheets that have cells.
+---@field has_larger_sheet boolean? One of these is larger than this sheet.
 ---@field read_events fun(): (any[]|false)?, string?, string? Returns the sheet's next XML events, or false at its end.
 
 local function corrupt_error(message, ...) return nil, message:format(...), "ECORRUPT" end
@@ -159,20 +162,25 @@ local function read_cell_formats(zip, declared_name)
 end
 
 -- Returns the path in the ZIP archive of the named sheet, or of the first visible sheet that has cells.
-local function choose_sheet(sheets, relationships, sheet_name)
-  local names <const> = {}
+local function choose_sheet(self, zip, sheets, relationships, sheet_name)
+  local names <const>, path = {}, nil
   for i, sheet in ipairs(sheets) do
     names[i] = M.unescape(sheet.name or "")
     local target <const> = relationships.by_id[sheet.id or ""]
     local has_cells <const> = not target or target.kind ~= "chartsheet" and target.kind ~= "dialogsheet"
-    if names[i] == sheet_name or not sheet_name and has_cells and not (sheet.state or ""):find "[hH]idden" then
+    local is_default <const> = not sheet_name and has_cells and not (sheet.state or ""):find "[hH]idden"
+    if path and is_default and target then
+      table.insert(self.other_sheets, names[i])
+      self.has_larger_sheet = self.has_larger_sheet or (zip:size(target.path) or 0) > (zip:size(path) or 0)
+    elseif not path and (is_default or names[i] == sheet_name) then
       if not target then return corrupt_error "the workbook is corrupt: it refers to a sheet that is missing" end
       if not has_cells then
         return corrupt_error("the sheet '%s' is a chart or a dialog, and has no cells", sheet_name)
       end
-      return target.path
+      path, self.sheet_name = target.path, names[i]
     end
   end
+  if path then return path end
   if not sheet_name then return corrupt_error "the workbook has no visible sheet" end
   return corrupt_error("the workbook has no sheet '%s'; available sheets: %s", sheet_name, table.concat(names, ", "))
 end
@@ -200,7 +208,7 @@ function M.open(descriptor, sheet_name)
   if not zip then return nil, zip_error, zip_code end
   local workbook_part <const>, reason, err_code = find_workbook_part(zip)
   if not workbook_part then return nil, reason, err_code end
-  local self <const>, sheets <const>, root = { is_1904 = false }, {}, nil
+  local self <const>, sheets <const>, root = { is_1904 = false, other_sheets = {} }, {}, nil
   local ok, message, code = walk_elements(zip, workbook_part, function(element, attributes)
     root = root or element
     if element == "sheet" then sheets[#sheets + 1] = attributes end
@@ -211,7 +219,7 @@ function M.open(descriptor, sheet_name)
   local relationships, sheet
   relationships, message, code = read_relationships(zip, workbook_part)
   if not relationships then return nil, message, code end
-  sheet, message, code = choose_sheet(sheets, relationships, sheet_name)
+  sheet, message, code = choose_sheet(self, zip, sheets, relationships, sheet_name)
   if not sheet then return nil, message, code end
   self.strings, message, code = read_shared_strings(zip, relationships.by_type.sharedStrings or "xl/sharedStrings.xml")
   if self.strings then

@@ -26,7 +26,7 @@ local EPOCH_1900 <const>, EPOCH_1904 <const> = -25569, -24107 -- Days from 1970 
 ---@field types table<string, string>? Each of these columns must exist.
 ---@field declared table<string, string>? The types from the workflow's `schema`, whose columns need not exist.
 ---@field decimal "."|","|nil The decimal separator of text cells in the columns that have a numeric type.
----@field log fun(level: string, message: string)?
+---@field log fun(level: string, message: string, template: string)? Similar messages have the same template.
 
 ---@class myco.io.workbook A stream like those of decompress.lua.
 ---@field at integer The number of bytes that were returned.
@@ -52,13 +52,15 @@ local EPOCH_1900 <const>, EPOCH_1904 <const> = -25569, -24107 -- Days from 1970 
 ---@field private earlier_types table<integer, table<string, string>> The same for the preceding lines.
 ---@field private output string JSON lines that are ready to be returned.
 ---@field private output_at integer The first byte of `output` that has not been returned.
+---@field private numbers table<integer, integer> The row number of each line in `types`' range, by the line's offset.
+---@field private earlier_numbers table<integer, integer>
 ---@field private is_finished boolean?
 ---@field private failure { message: string, code: string? }?
 local WorkbookReader <const> = {}
 WorkbookReader.__index = WorkbookReader
 
 local function log(self, level, message, ...)
-  if self.settings.log then self.settings.log(level, message:format(...)) end
+  if self.settings.log then self.settings.log(level, message:format(...), message) end
 end
 
 local function format_clock_time(milliseconds)
@@ -240,6 +242,13 @@ end
 
 local function find_column_names(self)
   local dropped_rows <const> = read_first_rows(self)
+  local sheet <const>, others <const> = self.package.sheet_name, table.concat(self.package.other_sheets, ", ")
+  if self.package.has_larger_sheet and self.is_finished and not self.failure and xlsx_header.is_cover(self.rows) then
+    self.names, self.rows = {}, {}
+    return set_failure(self, ("the sheet '%s' looks like a cover: set `sheet` to it, or to one of these: %s")
+      :format(sheet, others))
+  end
+  if others ~= "" then log(self, "info", "reading the sheet '%s'. To read another, set `sheet`: %s", sheet, others) end
   local settings <const>, head <const> = self.settings, table.move(self.rows, 1, HEADER_SEARCH_ROWS, 1, {})
   local header_index
   self.names = {}
@@ -333,9 +342,11 @@ local function next_lines(self, size)
   end
   if self.at - self.types_start > math.max(TYPES_WINDOW_BYTES, 2 * size) then
     self.earlier_types, self.types, self.types_start = self.types, {}, self.at
+    self.earlier_numbers, self.numbers = self.numbers, {}
   end
   local lines <const>, offset = {}, self.at
   while offset - self.at < size and self.rows[self.next_row] do
+    self.numbers[offset] = self.rows[self.next_row].number
     lines[#lines + 1], self.next_row = encode_row(self, self.rows[self.next_row], offset) or "", self.next_row + 1
     offset = offset + #lines[#lines]
   end
@@ -355,11 +366,13 @@ function WorkbookReader:read(size)
   return bytes
 end
 
---- Gives dates and timestamps their types, in a batch that was parsed from the latest bytes.
+--- Gives dates their types and records their row numbers, in a batch that was parsed from the latest bytes.
 ---@param batch myco.record.batch
 function WorkbookReader:restore_types(batch)
   batch:restore_types(self.earlier_types)
   batch:restore_types(self.types)
+  local numbers <const>, earlier_numbers <const> = self.numbers, self.earlier_numbers
+  batch:renumber(function(offset) return numbers[offset] or earlier_numbers[offset] end)
 end
 
 function WorkbookReader.close() end
@@ -376,7 +389,7 @@ function M.new(descriptor, settings)
   if not workbook then return nil, message, code end
   return (setmetatable({
     package = workbook, settings = options, at = 0, rows = {}, next_row = 1, row_number = 0, column = 0, keys = {},
-    output = "", output_at = 1, types = {}, types_start = 0, earlier_types = {},
+    output = "", output_at = 1, types = {}, types_start = 0, earlier_types = {}, numbers = {}, earlier_numbers = {},
   }, WorkbookReader))
 end
 

@@ -2,8 +2,10 @@
 
 local changes <const> = require "spec.support.mysql_changes"
 local cascade_sql <const> = require "mycorrizal.connector.cascade_sql"
+local connector <const> = require "spec.support.connector"
 local created <const> = require "spec.support.created_tables"
 local helper <const> = require "spec.support.helper"
+local json <const> = require "mycorrizal.json"
 local postgres <const> = require "spec.support.postgres"
 local workflow <const> = require "spec.support.workflow_once"
 
@@ -138,6 +140,28 @@ changes.each_engine(BUSTED, "foreign key actions in mysql-changes", function(get
     for _, copy in ipairs { copies.mysql, dumped } do
       assert.equal(source:ask "select * from c", copy:ask "select * from c")
     end
+  end)
+
+  it("use an index in the shadow of a table that the user has created", function()
+    copies.sqlite:ask "create table c (id integer primary key, p int)"
+    local destination <const> = assert(connector.destination("sqlite", { path = copies.folder .. "/copy.db" }))
+    finally(function() destination:close() end)
+    assert(destination:positions())
+    local actions <const> = { columns = { "id" }, keys = { {
+      parent = "shop.p", referenced = { "id" }, child = "shop.c", columns = { { name = "p", type = "integer" } },
+      on_delete = "cascade",
+    } } }
+    for i, lines in ipairs {
+      '{"_op":"truncate","_table":"shop.c"}\n{"_op":"insert","_table":"shop.c","id":1,"p":1}\n',
+      json.encode { _op = "cascade", _table = "shop.p", values = { "1" }, actions = actions } .. "\n",
+    } do
+      assert(destination.side.write(destination.handle, destination:batch(lines), {
+        part = "log", from = { offset = i > 1 and i - 1 or nil }, to = { offset = i }, identity = "spec",
+        copy_states = { ["shop.c"] = i == 1 and "new" or "begun" },
+      }))
+    end
+    assert.matches("^mycorrizal_shadow_%w+$",
+      copies.sqlite:ask "select tbl_name from sqlite_schema where name like 'mycorrizal_cascade%'")
   end)
 
   it("continue a copy after a delete, and repeat it if an update moves rows behind it", function()

@@ -1,6 +1,8 @@
 -- MySQL cannot bypass the triggers of a destination table, and change records already have the effects of the source's
 -- triggers. A workflow therefore does not begin its copies if a trigger would alter what it replicates.
 
+local table_mapping <const> = require "mycorrizal.connector.table_mapping"
+
 local M <const> = {}
 
 M.OPTION = {
@@ -18,7 +20,7 @@ local ASSIGNMENTS <const> = { { "%f[%w_]set%s+", "" }, { "%f[%w_]into%s+", "" },
 local function replicated_tables(options, at)
   local sources <const> = {}
   for source in pairs(at.copy_states) do
-    sources[(options.table or (options.tables or {})[source] or source):match "[^.]*$":lower()] = source
+    sources[(table_mapping.find(options, source) or source):match "[^.]*$":lower()] = source
   end
   return sources
 end

@@ -2,6 +2,7 @@
 
 local casts <const> = require "mycorrizal.connector.casts"
 local core <const> = require "mycorrizal.core"
+local table_mapping <const> = require "mycorrizal.connector.table_mapping"
 
 local M <const> = {}
 
@@ -13,8 +14,8 @@ M.OPTIONS = {
   },
   tables = {
     type = "table",
-    doc = "map from source table names to destination table names for change records (CDC), such as { "
-      .. '["public.orders"] = "sales.orders" }',
+    doc = "map from source table names or patterns to destination table names for change records (CDC), such as { "
+      .. '["shop.orders"] = "sales", ["shop.*"] = "public.*" }',
   },
   key = {
     type = "list",
@@ -55,13 +56,15 @@ local function outputs_change_records(step)
   return true
 end
 
---- Rejects invalid casts, and failures = "keep" for change records. Returns the option's name and the reason.
+--- Rejects invalid casts and mappings, and failures = "keep" for change records. Returns the option and the reason.
 ---@param step myco.workflow.step
 ---@return string? option
 ---@return string? message
 function M.check(step)
-  local mistake <const> = casts.check(step.options.casts, step.kind)
+  local mistake = casts.check(step.options.casts, step.kind)
   if mistake then return "casts", mistake end
+  mistake = table_mapping.check(step.options.tables)
+  if mistake then return "tables", mistake end
   if step.options.failures ~= "keep" or not step.options.changes then return nil end
   for _, upstream in ipairs(step.after) do
     if outputs_change_records(upstream) then

@@ -18,6 +18,7 @@ local loop <const> = require "mycorrizal.io.loop"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local shadow_definition <const> = require "mycorrizal.connector.shadow_definition"
 local shadow_merge <const> = require "mycorrizal.connector.shadow_merge"
+local table_mapping <const> = require "mycorrizal.connector.table_mapping"
 
 local M <const> = {}
 
@@ -186,7 +187,7 @@ local function index_states(self, copy_states)
   local options <const> = self.handle.options
   self.states = {}
   for source, state in pairs(copy_states) do
-    local name <const> = options.table or (options.tables or {})[source] or source
+    local name <const> = table_mapping.find(options, source) or source
     self.states[name] = combine_states(self.states[name], state)
   end
 end
@@ -320,7 +321,7 @@ local function redirect(adapter, name)
   return setmetatable({
     target = merge_tables(adapter.target, {
       table = name, sql = name, only_sql = name, columns = columns, has_other_unique = false, is_referenced = false,
-      has_cascades = false, has_triggers = false, triggers = false,
+      has_cascades = false, has_triggers = false, triggers = false, is_shadow = true,
     }),
   }, { __index = adapter })
 end

@@ -12,6 +12,7 @@ local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local described_table <const> = require "mycorrizal.connector.described_table"
 local json <const> = require "mycorrizal.json"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
+local table_mapping <const> = require "mycorrizal.connector.table_mapping"
 
 local M <const> = {}
 
@@ -58,15 +59,6 @@ local COMMON_COLLATIONS <const> = { general_ci = true, unicode_ci = true, unicod
 
 -- ── For sources ──
 
-local function merges_tables(options)
-  local is_used <const> = {}
-  for _, name in pairs(options.tables or {}) do
-    if is_used[name] then return true end
-    is_used[name] = true
-  end
-  return options.table ~= nil
-end
-
 --- Returns the kinds of a source's destinations, if all of them receive its records unchanged and can repeat actions.
 ---@param context table The source's context.
 ---@return table<string, true>?
@@ -74,9 +66,8 @@ function M.find_destinations(context)
   local kinds <const> = {}
   for _, step in ipairs(context.linked and context.linked() or {}) do
     local options <const> = step.options
-    if not SQL_ENGINES[step.kind] or not options.changes or options.columns == "ignore" or merges_tables(options) then
-      return nil
-    end
+    if not SQL_ENGINES[step.kind] or not options.changes then return nil end
+    if options.columns == "ignore" or table_mapping.merges(options) then return nil end
     for _, upstream in ipairs(step.after) do
       if upstream.role ~= "source" then return nil end
     end

@@ -14,6 +14,7 @@ local positions <const> = require "mycorrizal.connector.positions"
 local schema <const> = require "mycorrizal.connector.schema"
 local sql_cascade <const> = require "mycorrizal.connector.sql_cascade"
 local table_errors <const> = require "mycorrizal.connector.table_errors"
+local table_mapping <const> = require "mycorrizal.connector.table_mapping"
 local table_schema <const> = require "mycorrizal.connector.table_schema"
 
 local M <const> = {}
@@ -162,7 +163,7 @@ end
 -- Returns the name of the destination table for source table `name`. Except in a dry run, first creates or alters the
 -- destination table to match the source table's description.
 local function destination_table(self, name, is_dry_run)
-  local mapped_name <const> = self.options.table or (self.options.tables or {})[name]
+  local mapped_name <const>, is_derived <const> = table_mapping.find(self.options, name)
   if not mapped_name and name == "" then
     return nil, "a record has no _table field, and the option `table` is not set", "EINVAL"
   end
@@ -184,7 +185,7 @@ local function destination_table(self, name, is_dry_run)
     return table_name
   end
   local ok <const>, err, err_code =
-    described_table.follow(adapter, description, name, mapped_name ~= nil,
+    described_table.follow(adapter, description, name, mapped_name ~= nil and not is_derived,
       self.shadows and self.shadows:state_of(table_name, name))
   if not ok then return nil, err, err_code end
   self.followed[name] = adapter.future_key or description -- A table that awaits its key must be followed again.

@@ -3,6 +3,7 @@
 
 local base64_columns <const> = require "mycorrizal.connector.base64_columns"
 local core <const> = require "mycorrizal.core"
+local mapping_check <const> = require "mycorrizal.connector.mapping_check"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local native <const> = require "mycorrizal.modules.native"
 local positions <const> = require "mycorrizal.connector.positions"
@@ -49,6 +50,7 @@ local M <const> = {}
 ---@field owner myco.workflow.position_owner
 ---@field tables myco.workflow.tables
 ---@field noted_pauses table? The paused tables that table_problems.lua has stored.
+---@field checked_tables table? The source tables that mapping_check.lua has accepted.
 
 local function forget_tables(handle)
   handle.tables:forget()
@@ -216,6 +218,7 @@ end
 local function write_batch(handle, batch, at)
   handle.tables.at = at
   local ok, message, code = connect_session(handle)
+  if ok then ok, message, code = mapping_check.run(handle, at) end
   if ok then ok, message, code = handle.tables.shadows:begin_batch(at) end
   if ok then ok, message, code = handle.tables:follow(at) end
   if ok then ok, message, code = (handle.driver.write or run_transaction)(handle, batch, at) end

@@ -17,19 +17,27 @@ M.EXCLUDE_OPTION = {
 ---@return boolean
 function M.is_pattern(entry) return entry:find("*", 1, true) ~= nil end
 
--- Matches a name against a pattern with `*`. Taking each literal piece's first occurrence avoids backtracking.
-local function matches_name(pattern, name)
+--- Returns what each `*` of a pattern matches in a name, or nil. Taking each literal piece's first occurrence avoids
+--- backtracking.
+---@param pattern string
+---@param name string
+---@return string[]?
+function M.capture(pattern, name)
   local prefix, middle, suffix = pattern:match "^([^*]*)%*(.-)([^*]*)$"
-  if not prefix then return pattern == name end
-  if name:sub(1, #prefix) ~= prefix then return false end
-  local search_from = #prefix + 1
-  for piece in middle:gmatch "[^*]+" do
-    local _, piece_end = name:find(piece, search_from, true)
-    if not piece_end then return false end
-    search_from = piece_end + 1
+  if not prefix then return pattern == name and {} or nil end
+  if name:sub(1, #prefix) ~= prefix then return nil end
+  local captures <const>, search_from = {}, #prefix + 1
+  for piece in middle:gmatch "([^*]*)%*" do
+    local piece_start, piece_end = name:find(piece, search_from, true)
+    if not piece_end then return nil end
+    captures[#captures + 1], search_from = name:sub(search_from, piece_start - 1), piece_end + 1
   end
-  return #name - #suffix + 1 >= search_from and name:sub(#name - #suffix + 1) == suffix
+  if #name - #suffix + 1 < search_from or name:sub(#name - #suffix + 1) ~= suffix then return nil end
+  captures[#captures + 1] = name:sub(search_from, #name - #suffix)
+  return captures
 end
+
+local function matches_name(pattern, name) return M.capture(pattern, name) ~= nil end
 
 ---@class myco.connector.table_name
 ---@field schema string In MySQL, the database.

@@ -6,6 +6,7 @@ local connector_context <const> = require "mycorrizal.workflow.engine.connector_
 local core <const> = require "mycorrizal.core"
 local databases <const> = require "mycorrizal.workflow.verify.databases"
 local state_store <const> = require "mycorrizal.workflow.engine.state_store"
+local table_mapping <const> = require "mycorrizal.connector.table_mapping"
 
 local M <const> = {}
 
@@ -24,7 +25,7 @@ local function find_other_writer(source, name, step)
     if other ~= source.step then return other.name end
   end
   local function target_name(table_name)
-    return step.options.table or (step.options.tables or {})[table_name] or table_name
+    return table_mapping.find(step.options, table_name) or table_name
   end
   local function is_same_table(a, b) return a == b or a:sub(-#b - 1) == "." .. b or b:sub(-#a - 1) == "." .. a end
   for _, other in ipairs(source.tables) do

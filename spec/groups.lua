@@ -281,7 +281,8 @@ local groups <const> = {
       modules/workflow/lua/mycorrizal/workflow/finish/ modules/workflow/lua/mycorrizal/workflow/verify/]],
     setup = "scripts/tools/django install",
     tests = [[spec/connectors/finish_spec.lua spec/connectors/finish_django_spec.lua
-      spec/connectors/finish_migrations_spec.lua spec/connectors/casts_spec.lua]],
+      spec/connectors/finish_migrations_spec.lua spec/connectors/finish_application_spec.lua
+      spec/connectors/casts_spec.lua]],
   },
   {
     name = "mysql-matrix", minutes = 9, about = "The specs of MySQL's changes with both engines",

@@ -254,7 +254,7 @@ describe("workflow finish", function()
       })
       assert.matches("collation utf8mb4_", table.concat(notes))
       assert.matches("n integer.*email character varying%(20%)", to:dump_schema())
-      check_from_mysql(function(sql) return (to:ask("set search_path = shop; " .. sql):gsub("^SET\n", "")) end)
+      check_from_mysql(function(sql) return to:ask(sql) end)
     end)
 
     it(("translates %s to SQLite"):format(engine), function()
@@ -339,7 +339,7 @@ describe("workflow finish", function()
     local sync <close> = finish.new(FROM_MYSQL .. [[{ "postgres", url = %q, create = true,
       casts = { json = "json" } }]], from.url, to.url)
     assert.matches("shortens the name " .. LONG_NAME, select(2, sync:run(0, "run", "--once")))
-    assert.same({ "type shop.t" }, { table.unpack(sync:finish(0).note, 2) })
+    assert_has(sync:finish(0).note, { "type shop.t" })
     assert.equal([[{"k": "x\u0000\\u0000"}]], to:ask "select doc from shop.t")
   end)
 
@@ -355,7 +355,7 @@ describe("workflow finish", function()
     helper.wait_until("the lock", 60, function()
       return to:ask "select count(*) from pg_locks where relation = 'shop.parent'::regclass" == "1"
     end)
-    assert.same({ "create the foreign key child_ibfk_1" }, sync:finish(0).statement)
+    assert.equal("create the foreign key child_ibfk_1", sync:finish(0).statement[1])
     finish.expect(0, batch)
   end)
 

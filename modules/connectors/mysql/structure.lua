@@ -142,6 +142,7 @@ function M.read_table(db, from, is_source)
   local schema <const>, name <const> = path[3] and path[1].text or db.session.database, path[#path].text
   local result <const> = {
     id = qualify(schema, name), schema = schema, name = name, columns = {}, index = {}, check = {}, foreign_key = {},
+    search_rank = schema == db.session.database and 1 or 2, -- An application may connect to any database.
   }
   for _, row in ipairs(db:query(COLLATIONS_SQL, schema, name)) do collations[row[1]] = row[2] or nil end
   local tokens <const> = sql_syntax.parse(show_create_table(db, result.id), true)

@@ -1,6 +1,7 @@
 -- PostgreSQL's statements for `mycorrizal workflow finish`. See workflow/finish/plan.lua.
 
 local find_named <const> = require "mycorrizal.connector.find_named"
+local finish_search_path <const> = require "connectors.postgres.finish_search_path"
 local finish_sequences <const> = require "connectors.postgres.finish_sequences"
 local sql_syntax <const> = require "mycorrizal.connector.sql_syntax"
 local type_mapping <const> = require "connectors.postgres.type_mapping"
@@ -10,6 +11,7 @@ local quote_name <const> = type_mapping.quote_name
 local M <const> = {
   SESSION_SQL = "select 1", name_bytes_max = 63, type_of = type_mapping.type_of, plan_sequences = finish_sequences.plan,
   HOLD_BATCHES_SQL = "lock table mycorrizal_positions in exclusive mode; ", -- Each batch locks its position first.
+  plan_search_path = finish_search_path.plan,
 }
 
 local INDEXED_CHARS_MAX <const> = 600 -- An entry of a B-tree has at most 2,704 bytes.
@@ -61,10 +63,19 @@ local function plan_type(plan, pair, wanted, alter_sql)
   return keeps_default
 end
 
+local function note_upper_case(plan, pair, columns)
+  local names <const> = { pair.target.name:find "%u" and pair.target.name or nil }
+  for _, wanted in ipairs(columns) do names[#names + 1] = wanted.target.name:find "%u" and wanted.target.name or nil end
+  if not names[1] then return end
+  local message <const>, list <const> = "PostgreSQL finds these names only in double quotes", table.concat(names, ", ")
+  plan:note(pair, "upper case", nil, ("%s: %s"):format(message, list), { message = message, detail = list })
+end
+
 ---@param plan myco.finish.plan
 ---@param pair myco.finish.pair
 ---@param columns myco.finish.wanted_column[]
 function M.plan_columns(plan, pair, columns)
+  if not plan.is_same_engine then note_upper_case(plan, pair, columns) end
   for _, wanted in ipairs(columns) do
     local source <const>, target <const>, default = wanted.source, wanted.target, wanted.default
     local alter_sql <const> = ("alter table %s alter %s"):format(pair.target.id, quote_name(source.name))

@@ -2,6 +2,8 @@
 -- definition, its position only advances, because the application may already be using the destination.
 
 local find_named <const> = require "mycorrizal.connector.find_named"
+local table_mapping <const> = require "mycorrizal.connector.table_mapping"
+local table_name <const> = require "connectors.postgres.table_name"
 
 local M <const> = {}
 
@@ -50,9 +52,17 @@ local function plan_identity(plan, pair, sequence, id, owned)
       setval_sql(db, id, sequence)))
 end
 
--- Returns the name of a sequence in the destination. One that belongs to a renamed table is named after that table.
+-- Returns the name of a sequence in the destination, and its schema if that is not the source's or its table's. One
+-- that belongs to a renamed table is named after that table, and one without a table follows a pattern in `tables`.
 local function choose_id(plan, sequence, pair, owned, existing)
   if not plan.is_same_engine then return sequence_id(plan.destination, plan.target_schemas[1], sequence.name) end
+  local mapped_name <const>, is_derived <const> =
+    table_mapping.find(plan.options, ("%s.%s"):format(sequence.schema, sequence.name))
+  if is_derived and not pair then
+    local name <const> = plan.destination.check(table_name.resolve(plan.destination.session, mapped_name))
+    local schema <const> = name.schema or plan.destination:query("select current_schema()")[1][1]
+    return sequence_id(plan.destination, schema, name.table), schema
+  end
   if not pair or pair.source.id == pair.target.id and not existing[sequence.id] then return sequence.id end
   return owned and owned.id
     or sequence_id(plan.destination, pair.target.schema, ("%s_%s_seq"):format(pair.target.name, sequence.column))
@@ -62,7 +72,7 @@ local function plan_sequence(plan, sequence, existing)
   local db <const>, pair = plan.destination, plan.by_source[sequence.table]
   if pair and not find_named(pair.target.columns, sequence.column) then pair = nil end
   local owned <const> = pair and existing[column_key(pair.target.id, sequence.column)]
-  local id <const> = choose_id(plan, sequence, pair, owned, existing)
+  local id <const>, mapped_schema <const> = choose_id(plan, sequence, pair, owned, existing)
   local current <const> = owned or existing[id]
   local definition <const> = ("as %s %s"):format(sequence.type or "bigint", sequence.options)
   plan.next_value[sequence.id] = ("nextval(%s::regclass)"):format(db:quote_text(id))
@@ -70,10 +80,11 @@ local function plan_sequence(plan, sequence, existing)
   if sequence.is_identity and not (pair and plan_identity(plan, pair, sequence, id, owned)) then return end
   local statements <const> = {}
   if not current then
+    local schema <const> = mapped_schema or pair and pair.target.schema or sequence.schema
     local has_schema <const> = not plan.is_same_engine
-      or db:query("select 1 from pg_namespace where nspname = %s", pair and pair.target.schema or sequence.schema)[1]
+      or db:query("select 1 from pg_namespace where nspname = %s", schema)[1]
     statements[1] = ("%screate sequence %s %s"):format(
-      has_schema and "" or ("create schema if not exists %s; "):format(db:quote_name(sequence.schema)), id, definition)
+      has_schema and "" or ("create schema if not exists %s; "):format(db:quote_name(schema)), id, definition)
   else
     if current.id ~= id then
       statements[1] = ("alter sequence %s rename to %s"):format(current.id, db:quote_name(sequence.name))

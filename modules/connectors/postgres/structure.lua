@@ -8,6 +8,10 @@ local M <const> = {}
 -- With this setting, the server qualifies every name that it prints.
 local QUALIFIED <const> = "set local search_path = pg_catalog; "
 
+local FIND_SQL <const> = [[
+select c.oid, case when pg_table_is_visible(c.oid) then array_position(current_schemas(false), nspname) end
+from pg_class c join pg_namespace n on n.oid = relnamespace where c.oid = %s::regclass]]
+
 local TABLE_SQL <const> = QUALIFIED .. [[
 select oid::regclass, (select nspname from pg_namespace n where n.oid = relnamespace), relname, relkind = 'p',
   relrowsecurity, exists (select from pg_inherits where inhrelid = c.oid and not relispartition)
@@ -99,14 +103,14 @@ end
 ---@param is_source boolean?
 ---@return myco.finish.table
 function M.read_table(db, from, is_source)
-  local oid <const> = db:query("select %s::regclass::oid", (from:gsub("^only ", "")))[1][1]
+  local oid <const>, search_rank <const> = table.unpack(db:query(FIND_SQL, (from:gsub("^only ", "")))[1])
   local row <const>, special <const> = db:query(TABLE_SQL, oid)[1], {}
   for i, property in ipairs { "partitioning", "row-level security", "inheritance" } do
     special[#special + 1] = row[3 + i] == "t" and property or nil
   end
   local result <const> = {
     id = row[1], schema = row[2], name = row[3], special = special, columns = read_columns(db, oid),
-    index = read_indexes(db, oid), check = {}, foreign_key = {},
+    index = read_indexes(db, oid), check = {}, foreign_key = {}, search_rank = search_rank and tonumber(search_rank),
   }
   read_constraints(db, oid, result)
   if is_source then

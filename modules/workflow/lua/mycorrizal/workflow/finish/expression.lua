@@ -12,6 +12,8 @@ local M <const> = {}
 ---@field to "postgres"|"mysql"|"mariadb"|"sqlite"
 ---@field column fun(name: string): string?, myco.table_schema.column? Returns a column's SQL and its source type.
 ---@field is_number_as_boolean fun(name: string): boolean? A cast has made a boolean column of a number.
+---@field ignores_case fun(name: string): boolean? Only the source ignores a column's case. Nil if it is not text.
+---@field is_folded boolean? All text is put in lower case.
 ---@field sequence fun(name: string): string? Returns the expression for the next value of a sequence.
 ---@field precision integer? The fractional digits of the column whose default is translated.
 
@@ -56,7 +58,8 @@ local function translate_function(context, tokens, index)
   local arguments <const> = tokens[index + 1] and tokens[index + 1].kind == "group" and tokens[index + 1] or nil
   local name = FUNCTION_ALIASES[tokens[index].text] or tokens[index].text
   if name == "length" then name = context.from == "postgres" and "char_length" or "octet_length" end
-  local spec <const> = FUNCTIONS[name]
+  if context.is_folded and name == "upper" then name = "lower" end
+  local spec <const> = not (context.is_folded and name == "md5") and FUNCTIONS[name]
   local sql = spec and spec[FUNCTION_INDEXES[context.to]]
   if name == "nextval" and arguments then
     sql = context.sequence(arguments[1].kind == "string" and arguments[1].text or sql_syntax.format(arguments))
@@ -165,7 +168,10 @@ function translate_tokens(context, tokens)
       if not sql then reject(tokens, start, stop - 1) end
       index = stop
     end
-    parts[#parts + 1] = sql
+    local last <const> = tokens[index - 1]
+    local has_case <const> = last.kind == "string" and last.text:find "[%a\128-\255]"
+      or last.kind == "name" and context.ignores_case(last.text)
+    parts[#parts + 1] = context.is_folded and has_case and ("lower(%s)"):format(sql) or sql
   end
   return table.concat(parts, " ")
 end
@@ -176,6 +182,33 @@ end
 ---@return string?
 ---@return string? reason
 function M.translate(sql, context) return failure.catch(translate_tokens, context, sql_syntax.parse(sql)) end
+
+-- Stores a text column whose content matters at `found[true]` if it ignores case, and at `found[false]` otherwise.
+local function find_text_columns(context, tokens, found)
+  for i, token in ipairs(tokens) do
+    local is_measured <const> = i > 1 and tokens[i - 1].kind == "word" and tokens[i - 1].text:find "length$"
+    if token.kind == "group" and not is_measured then find_text_columns(context, token, found) end
+    if token.kind == "name" and (tokens[i + 1] or {}).text ~= "is" and context.ignores_case(token.text) ~= nil then
+      found[context.ignores_case(token.text)] = token.text
+    end
+  end
+  return found
+end
+
+--- Like translate(), but ignores case where the source's collation does. A result may be followed by a remark.
+---@param sql string
+---@param context myco.finish.translation
+---@return string?
+---@return string? reason
+function M.translate_condition(sql, context)
+  local columns <const> = find_text_columns(context, sql_syntax.parse(sql), {})
+  if columns[true] and columns[false] then
+    return nil, ("the column %s ignores case, and the column %s does not"):format(columns[true], columns[false])
+  end
+  context.is_folded = columns[true] ~= nil
+  local result <const>, reason = M.translate(sql, context)
+  return result, reason or columns[true] and "it ignores case, as in the source, but not accents or trailing spaces"
+end
 
 local function literal_of(sql)
   local tokens = sql_syntax.parse(sql)

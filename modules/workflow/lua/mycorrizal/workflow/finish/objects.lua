@@ -73,9 +73,8 @@ local function translate(plan, pair, kind, source_object)
   if object.special and not plan.is_same_engine then return nil, object.special .. " cannot be translated" end
   if kind == "index" then return translate_index(plan, pair, object) end
   if kind == "check" then
-    local reason
-    object.expression, reason = plan:translate(pair, object.expression)
-    return object.expression and object, reason
+    object.expression, object.remark = plan:translate(pair, object.expression, true)
+    return object.expression and object, object.remark
   end
   local parent <const> = plan.by_source[object.parent]
   if not parent then return nil, "the workflow does not copy its parent table " .. object.parent end
@@ -186,9 +185,11 @@ local function create(plan, state, pair, kind, object, replaced)
   end
   if sql then plan:add(kind, pair, ("create the %s %s"):format(LABELS[kind], object.name), sql) end
   if reason then plan:note(pair, LABELS[kind], source_name, reason) end
+  if object.remark then plan:note(pair, "collation", "of the check constraint " .. source_name, object.remark) end
   if object.name ~= source_name and not object.is_primary then
     plan:note(pair, "name", source_name, ("the %s is named %s, because the name is %s"):format(LABELS[kind],
-      object.name, object.name == object.candidates[1] and "too long" or "in use"))
+      object.name, object.name == object.candidates[1] and "too long" or "in use"),
+      { message = "these names are too long or in use", detail = ("%s is now %s"):format(source_name, object.name) })
   end
   if not plan.is_same_engine then
     object.name = source_name

@@ -33,12 +33,6 @@ local IS_TEXT <const> = { text = true, enum = true }
 ---@field violation string? The statement is a query, and a result row means this failure.
 ---@field fallback string? If the statement fails, this is only noted.
 
----@class myco.finish.note
----@field table string?
----@field kind string
----@field name string?
----@field message string
-
 --- What a column of the destination should be. The fields are in the destination's SQL.
 ---@class myco.finish.wanted_column
 ---@field source myco.finish.column
@@ -50,6 +44,7 @@ local IS_TEXT <const> = { text = true, enum = true }
 ---@class myco.finish.plan
 ---@field source myco.finish.database
 ---@field destination myco.finish.database
+---@field options table Those of the destination.
 ---@field dialect table The destination connector's finish.lua.
 ---@field is_same_engine boolean MySQL and MariaDB count as one engine.
 ---@field pairs myco.finish.pair[]
@@ -79,8 +74,20 @@ end
 ---@param kind string
 ---@param name string?
 ---@param message string
-function Plan:note(pair, kind, name, message)
-  table.insert(self.notes, { table = pair and pair.name, kind = kind, name = name, message = message })
+---@param summary myco.finish.note_summary?
+function Plan:note(pair, kind, name, message, summary)
+  table.insert(self.notes,
+    { table = pair and pair.name, kind = kind, name = name, message = message, summary = summary })
+end
+
+-- Returns whether a column ignores case in the source, and is ordinary text in the destination. Nil if it is not text.
+local function loses_case_folding(pair, name)
+  local described <const> = find_named(pair.description.columns, name)
+  local target <const> = find_named(pair.target.columns, name)
+  if not (described and target and IS_TEXT[described.type]) then return nil end
+  local is_plain_text <const> = not target.comparison or target.comparison == "sorts by language"
+  return find_named(pair.source.columns, name).comparison == "ignores case" and is_plain_text
+    and (target.type:find "^text" or target.type:find "^%a*char") ~= nil
 end
 
 local function new_translation(self, pair, from)
@@ -90,6 +97,7 @@ local function new_translation(self, pair, from)
       local described <const> = find_named(pair.description.columns, name)
       return described and find_named(pair.target.columns, name) and self.destination:quote_name(name), described
     end,
+    ignores_case = function(name) return loses_case_folding(pair, name) end,
     is_number_as_boolean = function(name)
       local is_cast <const> = find_named(pair.description.columns, name).type == "boolean"
       return self.destination.engine == "postgres"
@@ -101,11 +109,13 @@ end
 --- Returns an expression of a source table in the destination's SQL, or nil and the reason.
 ---@param pair myco.finish.pair
 ---@param sql string
+---@param is_condition boolean? Its comparisons ignore case where they do in the source.
 ---@return string?
----@return string? reason
-function Plan:translate(pair, sql)
+---@return string? reason With a result, how it differs from the source's expression.
+function Plan:translate(pair, sql, is_condition)
   if self.is_same_engine then return sql end
-  return expression.translate(sql, new_translation(self, pair, self.source.engine))
+  local translate <const> = is_condition and expression.translate_condition or expression.translate
+  return translate(sql, new_translation(self, pair, self.source.engine))
 end
 
 -- In a table that the user made, a column keeps its type across engines, and if it has a cast.
@@ -160,6 +170,16 @@ local function note_column_differences(self, pair, wanted, comparisons)
   end
 end
 
+local function note_unique_keys(self, pair)
+  for _, index in ipairs(pair.source.index) do
+    local is_weaker = false
+    for _, part in ipairs(index.parts) do is_weaker = is_weaker or loses_case_folding(pair, part.column) end
+    if index.is_unique and is_weaker then
+      self:note(pair, "unique key", index.name, "the destination accepts values that differ only in case")
+    end
+  end
+end
+
 local function plan_columns(self, pair)
   local columns <const>, comparisons <const> = {}, {}
   for _, source in ipairs(pair.source.columns) do
@@ -177,9 +197,12 @@ local function plan_columns(self, pair)
     end
   end
   for _, collation in ipairs(comparisons) do
-    self:note(pair, "collation", collation, ("in the source, it %s, but the destination compares differently: %s")
-      :format(comparisons[collation].comparison, table.concat(comparisons[collation], ", ")))
+    local names <const> = table.concat(comparisons[collation], ", ")
+    local difference <const> = comparisons[collation].comparison .. ", but the destination compares differently"
+    self:note(pair, "collation", collation, ("in the source, it %s: %s"):format(difference, names),
+      { message = ("in the source, %s %s"):format(collation, difference), detail = names })
   end
+  if not self.is_same_engine then note_unique_keys(self, pair) end
   for _, target in ipairs(pair.target.columns) do
     if not find_named(pair.source.columns, target.name) and not target.name:find "^mycorrizal_" then
       local has_value <const> = target.default or target.generated or target.identity or target.is_counter
@@ -258,6 +281,7 @@ function M.build(source, destination)
     source = structure.new(source.engine, source.session), destination = structure.new(kind, destination.session),
     dialect = loader.load_file("connectors." .. kind, "finish"), is_same_engine = source.engine == kind,
     pairs = {}, by_source = {}, next_value = {}, notes = {}, statements = {}, phases = {},
+    options = destination.step.options,
   }, Plan)
   for _, phase in ipairs(PHASES) do self.phases[phase] = {} end
   read_pairs(self, source, destination)
@@ -275,6 +299,7 @@ function M.build(source, destination)
     end
   end
   objects.plan(self)
+  if self.dialect.plan_search_path then self.dialect.plan_search_path(self) end
   note_other_objects(self, schemas)
   for _, phase in ipairs(PHASES) do
     table.move(self.phases[phase], 1, #self.phases[phase], #self.statements + 1, self.statements)

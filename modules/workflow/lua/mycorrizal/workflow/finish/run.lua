@@ -6,6 +6,7 @@ local databases <const> = require "mycorrizal.workflow.verify.databases"
 local failure <const> = require "mycorrizal.workflow.verify.failure"
 local finish_plan <const> = require "mycorrizal.workflow.finish.plan"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
+local notes <const> = require "mycorrizal.workflow.finish.notes"
 local verify_run <const> = require "mycorrizal.workflow.verify.run"
 
 local M <const> = {}
@@ -14,6 +15,7 @@ local DDL_TIMEOUT_S <const> = 7 * 86400 -- Building an index can take much longe
 
 ---@class myco.finish.options
 ---@field is_dry_run boolean
+---@field combines_notes boolean
 ---@field has_run boolean The workflow was stopped, and has just been run to the end of its input.
 ---@field has_requests fun(): boolean Returns whether resync requests are waiting for the workflow.
 ---@field timeout_ms number
@@ -46,7 +48,9 @@ local function apply(plan, session, options)
       options.report(merge_tables(event, { event = "failed", message = message }))
     end
   end
-  for _, note in ipairs(plan.notes) do options.report(merge_tables(note, { event = "note" })) end
+  for _, note in ipairs(notes.arrange(plan.notes, options.combines_notes)) do
+    options.report(merge_tables(note, { event = "note" }))
+  end
 end
 
 local function finish_destination(workflow, source_step, step, options)

@@ -35,6 +35,7 @@ local M <const> = {}
 ---@field parts myco.finish.index_part[]?
 ---@field where string?
 ---@field expression string? The condition of a check constraint.
+---@field remark string? How the translated condition differs from that of the source.
 ---@field is_unvalidated boolean? Existing rows may violate the constraint.
 ---@field columns string[]?
 ---@field parent string? The ID of the table that a foreign key refers to.
@@ -52,6 +53,7 @@ local M <const> = {}
 ---@field check myco.finish.object[]
 ---@field foreign_key myco.finish.object[]
 ---@field special string[] Properties that are never translated, such as "partitioning".
+---@field search_rank integer? If the table is found without its schema: the rank of the schema in that search.
 ---@field description myco.table_schema? It is read only in the source.
 ---@field [string] any The fields of one database.
 

@@ -1,0 +1,113 @@
+-- Plans the search_path of a PostgreSQL destination for `mycorrizal workflow finish`, so that a table which is found
+-- without its schema in the source is also found here. Schemas are only appended, so no name changes its meaning.
+
+local json <const> = require "mycorrizal.json"
+local sql_syntax <const> = require "mycorrizal.connector.sql_syntax"
+
+local M <const> = {}
+
+local SETTINGS_SQL <const> = [[
+with settings as (select setrole, setdatabase, substr(entry, 13) as path
+  from pg_db_role_setting left join pg_database d on d.oid = setdatabase, unnest(setconfig) entry
+  where left(entry, 12) = 'search_path=' and (setdatabase = 0 or datname = current_database()))
+]]
+local DATABASE_SQL <const> = SETTINGS_SQL .. [[
+select datname, session_user, pg_has_role(datdba, 'usage'),
+  coalesce((select path from settings where setrole = 0 order by setdatabase desc limit 1),
+    (select case when source in ('user', 'database user', 'client') then boot_val else setting end
+      from pg_settings where name = 'search_path'))
+from pg_database where datname = current_database()]]
+local ROLES_SQL <const> = SETTINGS_SQL .. [[
+select distinct on (rolname) rolname, path from settings join pg_roles r on r.oid = setrole
+where rolcanlogin and has_database_privilege(r.oid, current_database(), 'connect') order by rolname, setdatabase desc]]
+local SAME_NAME_SQL <const> = [[
+select nspname, relname from pg_class join pg_namespace n on n.oid = relnamespace
+where relkind in ('r', 'p', 'v', 'm', 'f') and nspname in (select json_array_elements_text(%s))
+  and relname in (select json_array_elements_text(%s)) order by 1, 2 limit 1]]
+
+-- Returns the destination's schemas that have such tables, in the order in which the source searches them.
+local function list_wanted(plan)
+  local wanted <const>, by_name <const> = {}, {}
+  for _, pair in ipairs(plan.pairs) do
+    local name <const>, rank <const> = pair.target.schema, pair.source.search_rank
+    if rank and pair.source.name == pair.target.name then
+      if not by_name[name] then
+        by_name[name] = { name = name, rank = rank, tables = {} }
+        wanted[#wanted + 1] = by_name[name]
+      end
+      table.insert(by_name[name].tables, pair.target.name)
+    end
+  end
+  table.sort(wanted, function(a, b) return a.rank < b.rank or a.rank == b.rank and a.name < b.name end)
+  return wanted
+end
+
+-- Returns the schemas that are searched before this one, or that have an equal claim to be.
+local function list_rivals(schema, path, wanted)
+  local rivals <const> = { "pg_catalog" }
+  for _, name in ipairs(path) do
+    if name == schema.name then return rivals end
+    rivals[#rivals + 1] = name
+  end
+  for _, other in ipairs(wanted) do
+    if other ~= schema and other.rank <= schema.rank then rivals[#rivals + 1] = other.name end
+  end
+  return rivals
+end
+
+-- Leaves out a schema if an application would get another table than it means, without an error.
+local function choose_schemas(plan)
+  local db <const>, wanted <const>, chosen <const> = plan.destination, list_wanted(plan), {}
+  local path <const> = json.decode(db:query("select to_json(current_schemas(false))")[1][1])
+  for _, schema in ipairs(wanted) do
+    local other <const> =
+      db:query(SAME_NAME_SQL, json.encode(list_rivals(schema, path, wanted)), json.encode(schema.tables))[1]
+    if other then
+      plan:note(nil, "search_path", schema.name, ("the schema %s also has a table %s, so the application needs a role "
+        .. "whose search_path starts with %s"):format(other[1], other[2], db:quote_name(schema.name)))
+    else
+      chosen[#chosen + 1] = schema.name
+    end
+  end
+  return chosen
+end
+
+-- Returns the statement that appends the missing schemas to a database's or a role's path, or nil if none is missing.
+local function append_sql(db, owner_sql, path, schemas)
+  local names <const>, is_listed <const> = {}, {}
+  for _, item in ipairs(sql_syntax.split(sql_syntax.parse(path))) do
+    local name <const> = #item == 1 and item[1].text or sql_syntax.format(item):lower()
+    names[#names + 1], is_listed[name] = name ~= "" and name or nil, true
+  end
+  local old_count <const> = #names
+  for _, name in ipairs(schemas) do names[#names + 1] = not is_listed[name] and name or nil end
+  return names[old_count + 1] and ("alter %s set search_path = %s"):format(owner_sql, db:quote_names(names))
+end
+
+--- Changes the setting of the database if the user owns it, and that of the user. A role's setting overrides the other.
+---@param plan myco.finish.plan
+function M.plan(plan)
+  local db <const>, schemas <const> = plan.destination, choose_schemas(plan)
+  local database <const>, user <const>, is_owner <const>, default_path <const> = table.unpack(db:query(DATABASE_SQL)[1])
+  local database_sql <const>, for_others <const> = "database " .. db:quote_name(database), {}
+  local function role_sql(role, path)
+    return append_sql(db, ("role %s in %s"):format(db:quote_name(role), database_sql), path, schemas)
+  end
+  local sql, user_path = append_sql(db, database_sql, default_path, schemas), nil
+  if is_owner ~= "t" then
+    for_others[1], user_path = sql, default_path
+  elseif sql then
+    plan:add("position", nil, "set the search_path of the database " .. database, sql)
+  end
+  for _, row in ipairs(db:query(ROLES_SQL)) do
+    if row[1] == user then user_path = row[2] else for_others[#for_others + 1] = role_sql(row[1], row[2]) end
+  end
+  sql = user_path and role_sql(user, user_path)
+  if sql then plan:add("position", nil, "set the search_path of the role " .. user, sql) end
+  if for_others[1] then
+    plan:note(nil, "search_path", nil, "some other roles must name the schema of each table. If the application uses "
+      .. "one, run as an administrator: " .. table.concat(for_others, "; "))
+  end
+end
+
+return M

@@ -131,6 +131,9 @@ return {
   { "GET", "/jobs/:queue", "jobs list", row_key = "id" },
   { "POST", "/jobs/:queue", "jobs push" },
   { "POST", "/jobs/:queue/retry", "jobs retry" },
+  { "POST", "/jobs/:queue/pause", "jobs pause" },
+  { "POST", "/jobs/:queue/resume", "jobs resume" },
+  { "POST", "/jobs/:queue/limit", "jobs limit" },
   { "POST", "/jobs/:queue/cancel", "jobs cancel" }, -- for the IDs "." and "..", which clients remove from a path
   { "DELETE", "/jobs/:queue/:id", "jobs cancel" },
 

@@ -69,6 +69,14 @@ describe("who has few rights", function()
     assert.matches("orders.x", waiting, 1, true)
   end)
 
+  it("pauses and limits only the queues that it may manage", function()
+    user("mailer", { "cytoplasm:manage:mail", "cytoplasm:write:bills" })
+    for _, words in ipairs { { "pause" }, { "limit", "--rate=5" }, { "resume" } } do
+      assert.matches("EDENIED", as("mailer", "jobs", words[1], "bills", words[2]).err, 1, true)
+      assert.same({ status = 0, out = "", err = "" }, as("mailer", "jobs", words[1], "mail", words[2]))
+    end
+  end)
+
   it("reads and cuts no stream by way of mycel", function()
     user("keys", { "mycel:*:*" })
     pulse("stream", "create", "bills")

@@ -272,6 +272,6 @@ describe("things kept for later", function()
     for _, queue in ipairs(assert(jobs:queues())) do
       if queue.queue == "counted" then found = queue end
     end
-    assert.same({ queue = "counted", waiting = 1, running = 0, dead = 0 }, found)
+    assert.same({ 1, 0, 0 }, { found.waiting, found.running, found.dead })
   end)
 end)

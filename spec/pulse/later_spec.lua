@@ -81,6 +81,41 @@ describe("pulse, about what is kept for later,", function()
     assert.same({}, ask("jobs", "list", "resize", "--json"))
   end)
 
+  it("pauses and limits a queue, and keeps the limits that are not given", function()
+    assert.equal(0, pulse("jobs", "limit", "sync", "--key-concurrency", "1", "--rate", "9").status)
+    assert.equal(0, pulse("jobs", "limit", "sync", "--concurrency", "4", "--rate", "0").status)
+    assert.equal(0, pulse("jobs", "pause", "sync").status)
+    for message, flags in pairs {
+      ["--rate must be from 0"] = { "--rate", "-1" }, ["not an integer"] = { "--key-rate", "0.5" }, specify = {},
+    } do
+      local ran <const> = pulse("jobs", "limit", "sync", table.unpack(flags))
+      assert.equal(2, ran.status)
+      assert.matches(message, ran.err, 1, true)
+    end
+    assert.matches("sync +0 +0 +0 +true +4 +%- +1 +%-\n", pulse("jobs").out)
+    assert.equal(0, pulse("jobs", "resume", "sync").status)
+    assert.matches("sync +0 +0 +0 +false +4", pulse("jobs").out)
+  end)
+
+  it("lists a job's key, its successor and its cancellation", function()
+    assert.equal(0, pulse("jobs", "limit", "poll", "--concurrency", "1").status)
+    assert.equal(0, pulse("jobs", "push", "poll", "1", "--unique", "a", "--key", "acme").status)
+    local take <const> =
+      'assert(require("mycorrizal.cytoplasm.scheduling").ask(node, { verb = "take", queue = "poll" }))'
+    assert.equal(0, pulse("-e", take).status)
+    assert.equal(0, pulse("jobs", "push", "poll", "2", "--unique", "a", "--successor").status)
+    assert.matches("a +running%+successor .* acme", pulse("jobs", "list", "poll").out)
+    assert.equal(0, pulse("jobs", "cancel", "poll", "a").status)
+    assert.matches("a +cancelled ", pulse("jobs", "list", "poll").out)
+  end)
+
+  it("adds a schedule that skips overlapping runs", function()
+    assert.matches("add --job", pulse("cron", "add", "scan", "@yearly", "scans", "--skip-overlap").err, 1, true)
+    assert.equal(0, pulse("cron", "add", "scan", "@yearly", "scans", "--skip-overlap", "--job").status)
+    assert.matches("scan .* 0 +0 +skip\n", pulse("cron", "list").out)
+    assert.equal(0, pulse("cron", "remove", "scan").status)
+  end)
+
   it("does not cancel a job that is in another state than expected", function()
     assert.equal(0, pulse("jobs", "push", "again", "1", "--unique", "a").status)
     local function cancel(state) return pulse("jobs", "cancel", "again", "a", "--if-state", state) end

@@ -59,10 +59,12 @@ local function crons(context)
   local list, message, code = context.node.cytoplasm:crons()
   if not list then return nil, message, code end
   remove_unreadable_data(context, list)
-  return shown(list, { "name", "schedule", "subject", "next", "last", "fired", "skipped" }, function(item, now_ms)
+  local columns <const> = { "name", "schedule", "subject", "next", "last", "fired", "skipped", "overlap" }
+  return shown(list, columns, function(item, now_ms)
     return {
       name = item.id, schedule = item.line, subject = item.subject, fired = item.fired, skipped = item.skipped,
       next = item.paused and "paused" or from_now(item.due_ms, now_ms), last = from_now(item.last_ms, now_ms),
+      overlap = item.skip_overlap and "skip" or item.queue and "allow" or "-",
     }
   end)
 end
@@ -73,12 +75,16 @@ local function add_cron(context, args, flags)
   if flags.missed and not MISSED_RULES[flags.missed] then
     return nil, "--missed must be 'once', 'skip' or 'all'", "EINVAL"
   end
+  if (flags.key or flags["skip-overlap"]) and not flags.job then
+    return nil, "--key and --skip-overlap apply only to a schedule that pushes jobs: add --job", "EINVAL"
+  end
   local allowed, message, code = authorize_replace.may_replace(context, "manage", args.name, true)
   if not allowed then return nil, message, code end
   local options = { data = flags.data, missed = flags.missed, fence = flags.fence }
   if not flags.job then return done(context.node.cytoplasm:cron(args.name, args.line, args.subject, options)) end
   allowed, message, code = context.may("cytoplasm", "write", args.subject)
   if not allowed then return nil, message, code end
+  options.key, options.skip_overlap = flags.key, flags["skip-overlap"]
   return done(context.node.jobs:cron(args.name, args.line, args.subject, options))
 end
 
@@ -91,10 +97,40 @@ end
 
 -- ── Jobs ──
 
+local COUNT_MAX <const>, TIMEOUT_MS_MAX <const> = 0x7fffffff, 46 * 24 * 3600 * 1000
+local LIMIT_BY_FLAG <const> =
+  { concurrency = "concurrency", rate = "rate", ["key-concurrency"] = "key_concurrency", ["key-rate"] = "key_rate" }
+
 local function queues(context)
   local list, message, code = context.node.jobs:queues()
   if not list then return nil, message, code end
-  return { value = list, columns = { "queue", "waiting", "running", "dead" } }
+  local columns <const> =
+    { "queue", "waiting", "running", "dead", "paused", "concurrency", "rate", "key_concurrency", "key_rate" }
+  return shown(list, columns, function(item)
+    local row <const> = {}
+    for _, column in ipairs(columns) do row[column] = item[column] end
+    for _, name in pairs(LIMIT_BY_FLAG) do row[name] = item[name] ~= 0 and item[name] or "-" end
+    return row
+  end)
+end
+
+-- Keeps the limits that are not given, so that setting a rate does not end the order of each key's jobs.
+local function limit_queue(context, args, flags)
+  local list <const>, message <const>, code <const> = context.node.jobs:queues()
+  if not list then return nil, message, code end
+  local current, limits, is_given = {}, {}, false
+  for _, item in ipairs(list) do
+    if item.queue == args.queue then current = item end
+  end
+  for flag, name in pairs(LIMIT_BY_FLAG) do
+    local limit <const> = flags[flag]
+    if limit and (limit < 0 or limit > COUNT_MAX) then
+      return nil, ("--%s must be from 0 (no limit) to %d"):format(flag, COUNT_MAX), "EINVAL"
+    end
+    limits[name], is_given = limit or current[name], is_given or limit ~= nil
+  end
+  if not is_given then return nil, "specify --concurrency, --rate, --key-concurrency or --key-rate", "EINVAL" end
+  return done(context.node.jobs:limit(args.queue, limits))
 end
 
 local LISTED_MAX <const> = 1000 -- jobs in one listing
@@ -110,11 +146,14 @@ end
 local function jobs(context, args, flags)
   local list, message, code = context.node.jobs:list(args.queue, flags.state, flags.id, flags["after-id"])
   if not list then return nil, message, code end
-  local columns = { "queue", "id", "state", "due", "priority", "attempts", "progress", "node", "note" }
+  local columns = { "queue", "id", "state", "due", "priority", "attempts", "progress", "node", "key", "note" }
   local result <const> = shown(list, columns, function(item, now_ms)
     local row = { due = from_now(item.due_ms, now_ms), progress = item.progress .. "%" }
     for _, column in ipairs(columns) do row[column] = row[column] or item[column] end
     if item.state == "waiting" and item.due_ms <= now_ms then row.due = "now" end
+    if item.cancelled then row.state = "cancelled" end
+    if item.has_successor then row.state = row.state .. "+successor" end
+    if (item.key or "") == "" then row.key = "-" end
     if item.state ~= "running" then row.node, row.progress = "-", "-" end
     return row
   end)
@@ -122,8 +161,6 @@ local function jobs(context, args, flags)
   result.head = after and "more jobs may follow: continue with --after-id " .. after or nil
   return result
 end
-
-local COUNT_MAX <const>, TIMEOUT_MS_MAX <const> = 0x7fffffff, 46 * 24 * 3600 * 1000
 
 local function push(context, args, flags)
   for _, name in ipairs { "priority", "retries" } do
@@ -172,6 +209,7 @@ local function retry(context, args)
 end
 
 local SCHEDULE <const> = { { "name", names = "schedules" } }
+local KEY <const> = { "KEY", "Key of the job, such as a tenant, for the queue's limits per key." }
 
 ---@type myco.command[]
 return {
@@ -203,6 +241,7 @@ return {
     flags = {
       job = { false, "Add a job to a queue instead of publishing a message. With this option, the SUBJECT argument is "
         .. "the name of the job queue." },
+      key = KEY, ["skip-overlap"] = { false, "With --job, skip a run while an earlier job is waiting or running." },
       json = JSON, fence = FENCE, data = { "DATA", "Data of each published message." },
       missed = {
         "once|skip|all",
@@ -229,7 +268,7 @@ return {
     args = SCHEDULE, flags = { json = JSON }, missing = "the schedule does not exist", run = change_cron("remove"),
   },
   {
-    name = "jobs", summary = "Lists the job queues, with counts of waiting, running and dead jobs.",
+    name = "jobs", summary = "Lists the job queues, with their limits and counts of waiting, running and dead jobs.",
     args = {}, flags = { json = JSON }, run = queues,
   },
   {
@@ -252,6 +291,8 @@ return {
       priority = { "N", "Priority of the job. Higher priorities run first. (default: 0)", integer = true },
       delay = { "TIME", "Do not run the job until this duration has passed.", duration = true },
       unique = { "ID", "ID of the job. The job is not added if one with this ID exists." },
+      successor = { false, "If the job with the ID of --unique is running, add this job after it has finished." },
+      key = KEY,
       retries = { "N", "Number of retries after the first attempt. (default: 5)", integer = true },
       timeout = {
         "TIME",
@@ -275,5 +316,26 @@ return {
       "ID of the job to retry. (default: all permanently failed jobs of the queue)", optional = true } },
     flags = { json = JSON }, missing = "the job does not exist",
     run = retry,
+  },
+  {
+    name = "jobs pause", summary = "Pauses a queue. It accepts jobs and lets running ones finish, but starts none.",
+    args = { { "queue" } }, flags = { json = JSON },
+    run = function(context, args) return done(context.node.jobs:pause(args.queue)) end,
+  },
+  {
+    name = "jobs resume", summary = "Resumes a paused queue.", args = { { "queue" } }, flags = { json = JSON },
+    run = function(context, args) return done(context.node.jobs:resume(args.queue)) end,
+  },
+  {
+    name = "jobs limit", summary = "Changes the limits of a queue, which apply to all its workers together.",
+    doc = "A limit that you omit keeps its value, and 0 removes a limit.", args = { { "queue" } },
+    flags = {
+      json = JSON, concurrency = { "N", "Maximum number of jobs that run at once.", integer = true },
+      rate = { "N", "Maximum number of jobs that start per second.", integer = true },
+      ["key-concurrency"] =
+        { "N", "Maximum number of jobs of one key that run at once. With 1, they run in push order.", integer = true },
+      ["key-rate"] = { "N", "Maximum number of jobs of one key that start per second.", integer = true },
+    },
+    run = limit_queue,
   },
 }

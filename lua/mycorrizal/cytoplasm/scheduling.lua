@@ -201,7 +201,8 @@ function M.install(methods)
   --- Returns all schedules, as a list of tables that include these fields:
   ---
   --- - `id` and `line`: the schedule's name and its cron expression.
-  --- - `subject`: the subject on which the schedule publishes. A schedule that pushes jobs also has the field `queue`.
+  --- - `subject`: the subject on which the schedule publishes. A schedule that pushes jobs also has the fields
+  ---   `queue`, `key` and `skip_overlap`.
   --- - `due_ms` and `last_ms`: the scheduled times of the next run and of the last run.
   --- - `fired` and `skipped`: the number of runs so far, and the number of runs that were skipped.
   --- - `paused`: true if the schedule is paused.

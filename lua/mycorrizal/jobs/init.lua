@@ -10,11 +10,11 @@ local workers <const> = require "mycorrizal.jobs.worker"
 local M <const> = {}
 
 local check_push <const> = known("push", {
-  "delay", "at", "unique", "retries", "fence",
+  "delay", "at", "unique", "retries", "fence", "key", "successor",
 }, { "priority", "timeout", "backoff" }, {})
 local check_work <const> = known("work", {}, { "concurrency", "limit", "drain" })
 local check_cron <const> = known("jobs:cron", {
-  "data", "missed", "retries", "fence",
+  "data", "missed", "retries", "fence", "key", "skip_overlap",
 }, { "priority", "timeout", "backoff" }, {})
 
 --- Job queues, available as `node.jobs`.
@@ -60,6 +60,7 @@ end
 local function with_job_options(fields, options)
   fields.priority, fields.retries = options.priority, options.retries == 0 and -1 or options.retries
   fields.job_timeout_ms, fields.backoff_ms = text.optional_ms(options, "timeout"), text.optional_ms(options, "backoff")
+  fields.key = options.key
   return fields
 end
 
@@ -69,6 +70,9 @@ end
 ---@field delay number|string? Minimum delay before the job runs.
 ---@field at number? Earliest time at which the job runs, in seconds since 1970.
 ---@field unique string? ID of the job. If a job with this ID is waiting or running, no new job is added.
+---@field successor boolean? If the job with the ID `unique` is running, adds the new job once that job is done or dead.
+--- A job has at most one successor, and cancelling the job also cancels its successor.
+---@field key string? A key of up to 255 bytes, such as a tenant, for the limits per key of jobs:limit().
 ---@field retries integer? Number of retries after the first attempt. (default: 5)
 ---@field timeout number|string? An attempt fails if its worker is unresponsive for this long. (default: 60 s)
 ---@field backoff number|string? Delay before the first retry, doubled for each further retry. (default: 1 s)
@@ -90,9 +94,10 @@ function Jobs:push(queue, data, options)
   if not bytes then return nil, message, code end
   options = options or {}
   check_push(options)
+  local fields <const> =
+    { verb = "push", queue = queue, data = bytes, id = options.unique, successor = options.successor }
   local id, count
-  id, count, code = later.ask(self.node, later.when(
-    with_job_options({ verb = "push", queue = queue, data = bytes, id = options.unique }, options), options))
+  id, count, code = later.ask(self.node, later.when(with_job_options(fields, options), options))
   if not id then return nil, count, code end
   return id, count > 0
 end
@@ -105,8 +110,10 @@ end
 ---@param line string A cron expression, such as "30 3 * * mon-fri".
 ---@param queue string The name of the job queue.
 ---@param options { data: any, missed: "once"|"skip"|"all"?, priority: integer?, retries: integer?,
---- timeout: number|string?, backoff: number|string?, fence: any }? `data` is the payload of each job. `missed` selects
---- what happens to missed runs. For the other options, see `job.options`.
+--- timeout: number|string?, backoff: number|string?, key: string?, skip_overlap: boolean?, fence: any }? `data` is the
+--- payload of each job. `missed` selects what happens to missed runs. `skip_overlap` skips a run while an earlier job
+--- of the schedule is waiting or running. It makes `name` the key of the jobs, so it excludes `key`. For the other
+--- options, see `job.options`.
 ---@return myco.schedule?
 ---@return string? message
 ---@return string? code
@@ -114,7 +121,57 @@ function Jobs:cron(name, line, queue, options)
   check_cron(options)
   if type(queue) ~= "string" then error("jobs:cron: the queue name must be a string", 2) end
   options = options or {}
-  return later.define_schedule(self.node, with_job_options({ id = name, line = line, queue = queue }, options), options)
+  local fields <const> = { id = name, line = line, queue = queue, skip_overlap = options.skip_overlap }
+  return later.define_schedule(self.node, with_job_options(fields, options), options)
+end
+
+--- The limits of a queue, for all its workers in the cluster together. An omitted limit, or 0, means no limit.
+---@class myco.job.limits
+---@field concurrency integer? Maximum number of jobs that run at once.
+---@field rate integer? Maximum number of jobs that start per second, including retries. They are evenly spaced.
+---@field key_concurrency integer? Like `concurrency`, for the jobs of each key. With 1, they run in push order.
+---@field key_rate integer? Like `rate`, for the jobs of each key.
+
+local LIMITS <const> = { concurrency = true, rate = true, key_concurrency = true, key_rate = true }
+local LIMIT_MAX <const> = 0xffffffff
+
+--- Replaces all limits of a queue. Repeating the same call changes nothing, so every instance of your program can set
+--- the limits at startup. Running jobs are not interrupted. An unknown or invalid limit raises an error.
+---@param queue string The name of the job queue.
+---@param limits myco.job.limits The new limits: see `job.limits`. An empty table removes all limits.
+---@return true?
+---@return string? message
+---@return string? code
+function Jobs:limit(queue, limits)
+  if type(limits) ~= "table" then error("jobs:limit: the limits must be a table, such as { concurrency = 10 }", 2) end
+  local fields <const> = { verb = "limit", queue = queue }
+  for name, limit in pairs(limits) do
+    if not LIMITS[name] then
+      error(("jobs:limit has no limit %s: use concurrency, rate, key_concurrency or key_rate"):format(name), 2)
+    elseif type(limit) ~= "number" or limit % 1 ~= 0 or limit < 0 or limit > LIMIT_MAX then
+      error(("jobs:limit: %s must be an integer from 0 (no limit) to %d, not %s"):format(name, LIMIT_MAX, limit), 2)
+    end
+    fields[name] = limit
+  end
+  return told(later.ask(self.node, fields))
+end
+
+--- Pauses a queue on all nodes. It still accepts jobs and lets running ones finish, but starts none.
+---@param queue string The name of the job queue.
+---@return true?
+---@return string? message
+---@return string? code
+function Jobs:pause(queue)
+  return told(later.ask(self.node, { verb = "pause", queue = queue }))
+end
+
+--- Resumes a paused queue.
+---@param queue string The name of the job queue.
+---@return true?
+---@return string? message
+---@return string? code
+function Jobs:resume(queue)
+  return told(later.ask(self.node, { verb = "resume", queue = queue }))
 end
 
 --- Cancels a job. After about 250 ms, a running handler stops at its next call that waits.
@@ -169,7 +226,8 @@ function Jobs:list(queue, state, id, after)
 end
 
 --- Returns a list with one table per job queue. The field `queue` is the queue's name. The fields `waiting`, `running`
---- and `dead` count the jobs that are waiting, are running and have failed permanently.
+--- and `dead` count the jobs that are waiting, are running and have failed permanently. Each table also has the flag
+--- `paused`, and the fields of `job.limits`.
 ---@return table[]?
 ---@return string? message
 ---@return string? code

@@ -17,6 +17,7 @@ local HEARTBEATS_PER_TIMEOUT <const> = 4 -- Number of heartbeats that a worker s
 local DEFAULT_DRAIN_TIMEOUT_MS <const> = 5000 -- Default time for running jobs to finish when the node closes.
 local CLEANUP_TIMEOUT_MS <const> = 1000 -- Time for a cancelled handler to clean up before the node closes.
 local CANCEL_GRACE_MS <const> = 250 -- Delay before a handler is cancelled, so job:progress() can first return an error.
+local POSTPONE_MS_MAX <const> = 3660 * 24 * 3600 * 1000 -- The longest delay of a job.
 
 --- One attempt at a job, as a worker's handler receives it.
 ---@class myco.job
@@ -31,6 +32,8 @@ local CANCEL_GRACE_MS <const> = 250 -- Delay before a handler is cancelled, so j
 ---@field private timeout_ms integer
 ---@field private percent integer? The last reported progress.
 ---@field private ended boolean? The attempt has ended, so its result must not be reported.
+---@field private cancelled boolean? The worker has cancelled the handler, so its result does not count.
+---@field private postpone_ms number? The delay that the handler passed to postpone().
 ---@field private task myco.task? The handler's task.
 local Job <const> = {}
 Job.__index = Job
@@ -78,12 +81,26 @@ function Job:progress(percent, note)
 end
 
 --- Marks the attempt as failed. `retry` sets the delay before the job is retried, or prevents the retry if false.
+--- The job stops counting against the limits of its queue immediately, so return from the handler after this call.
 ---@param reason string Why the attempt failed.
 ---@param retry (number|string|false)? The delay before the next attempt, or false to fail the job permanently.
 function Job:fail(reason, retry)
   local delay_ms <const> = retry and text.duration_ms(retry) or nil
   self.ended = true
   return update_job(self, "fail", { text = tostring(reason):sub(1, 255), final = retry == false, delay_ms = delay_ms })
+end
+
+--- Makes the job run again after a delay, without using up an attempt. This takes effect when the handler finishes,
+--- unless the handler fails. Until the cluster feature `job_limits` is active, the attempt fails instead, with the same
+--- delay, and the node logs the reason.
+---@param delay number|string The time from the end of the handler until the job can start again.
+---@return true
+function Job:postpone(delay)
+  local delay_ms <const> = text.duration_ms(delay)
+  if delay_ms > POSTPONE_MS_MAX then error("job:postpone: the delay must be at most ten years", 2) end
+  if self.ended or self.task.status ~= "running" then error("job:postpone: the attempt has already ended", 2) end
+  self.postpone_ms = delay_ms
+  return true
 end
 
 local function take_job(worker)
@@ -110,15 +127,14 @@ local function wait_for_job(worker)
 end
 
 local function wake_idle_task(worker)
-  worker.announcements = worker.announcements + 1
   local callback = table.remove(worker.idle)
   if callback then callback() end
 end
 
--- Cancels the handler without reporting a result.
+-- Cancels the handler. Once it has ended, report_result() releases the job.
 local function cancel_handler(job)
   if job.task.status ~= "running" then return end
-  job.ended = true
+  job.cancelled = true
   job.task:cancel()
 end
 
@@ -153,10 +169,21 @@ local function call_handler(worker, job)
   return worker.handler(job)
 end
 
+local function send_result(job, ok, reason)
+  if job.cancelled then return update_job(job, "release", {}) end -- This frees its slot of a concurrency limit.
+  if not ok then return job:fail(reason) end
+  if not job.postpone_ms then return update_job(job, "done", {}) end
+  local postponed <const>, message <const>, code <const> = update_job(job, "postpone", { delay_ms = job.postpone_ms })
+  if code ~= "EVERSION" then return postponed, message, code end
+  core.report(("%s: cannot postpone the job, so the attempt fails: %s"):format(job, message))
+  return job:fail("cannot postpone the job: " .. message, job.postpone_ms / 1000)
+end
+
 local function report_result(job, ok, reason)
-  if job.ended then return end
-  local _, message, code
-  if ok then _, message, code = update_job(job, "done", {}) else _, message, code = job:fail(reason) end
+  if job.ended or job.cancelled and not core.is_open(job.node.handle) then return end
+  local _, message <const>, code <const> = send_result(job, ok, reason)
+  -- A closing node returns the job itself, and a cluster that cannot release jobs has no limits.
+  if job.cancelled and (code == "ECLOSED" or code == "EVERSION") then return end
   if code and code ~= "ENOTFOUND" and code ~= "EFENCED" then
     core.report(("%s: cannot record the job's result, so the job will run again: %s"):format(job, message))
   end
@@ -190,6 +217,7 @@ local function worker_loop(worker)
     if worker.closing or code == "ECLOSED" then
       return -- The closing node requeues any job that this worker has just taken.
     elseif job then
+      wake_idle_task(worker) -- A queue that was paused or at a limit announces all its jobs with one message.
       run_job(worker, job)
     elseif code ~= "ENOTFOUND" then
       task.sleep(JOB_REQUEST_RETRY_DELAY_S)
@@ -242,7 +270,9 @@ function M.start(node, registry, queue, options, handler)
   }, Worker)
   local message, code
   worker.subscription, message, code = node.cytoplasm:subscribe("_jobs." .. queue, function(msg)
-    if msg.data == "" then wake_idle_task(worker) else recheck_job_cancellation(worker, msg.data) end
+    if msg.data ~= "" then return recheck_job_cancellation(worker, msg.data) end
+    worker.announcements = worker.announcements + 1
+    wake_idle_task(worker)
   end)
   if not worker.subscription then return nil, message, code end
   worker.loops = options.concurrency or 1

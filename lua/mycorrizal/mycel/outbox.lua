@@ -10,8 +10,8 @@ local M <const> = {}
 
 local check_publish <const> = unknown_options("tx:publish", { "key", "id", "headers", "bytes", "delay", "at" }, {},
   { "reply", "ttl", "rollup", "if_subject", "if_subject_last", "if_last_id" })
-local check_push_options <const> = unknown_options("tx:push", { "delay", "at", "unique", "retries" },
-  { "priority", "timeout", "backoff" }, {})
+local check_push_options <const> = unknown_options("tx:push",
+  { "delay", "at", "unique", "retries", "key", "successor" }, { "priority", "timeout", "backoff" }, {})
 
 local function raise(message) error(message, (select(2, call_site()))) end
 
@@ -54,7 +54,7 @@ function M.new_job_item(queue, data, options)
   if type(queue) ~= "string" then raise "tx:push: the queue name must be a string" end
   return scheduling.when({
     queue = queue, data = encode_or_raise(queue, data == nil and "" or data), id = options.unique,
-    priority = options.priority,
+    priority = options.priority, key = options.key, successor = options.successor,
     retries = options.retries == 0 and -1 or options.retries, job_timeout_ms = text.optional_ms(options, "timeout"),
     backoff_ms = text.optional_ms(options, "backoff"),
   }, options)

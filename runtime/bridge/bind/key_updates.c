@@ -177,6 +177,7 @@ static struct myco_outbox_item check_outbox_item(lua_State *L, int index)
         .retries = (int)check_number_field(L, index, "retries", -1, INT32_MAX),
         .job_timeout_ms = (unsigned)check_number_field(L, index, "job_timeout_ms", 0, UINT32_MAX),
         .backoff_ms = (unsigned)check_number_field(L, index, "backoff_ms", 0, UINT32_MAX)};
+    item.successor = myco__boolean_field(L, index, "successor");
     check_item_headers(L, index, &item);
     return item;
 }

@@ -7,7 +7,8 @@
 #include "bridge/bind/bind.h"
 
 static const char *const operation_names[] = {"publish", "cron", "push", "cancel", "pause",
-    "resume", "now", "take", "progress", "done", "fail", "list", "queues", NULL};
+    "resume", "now", "take", "progress", "done", "fail", "list", "queues", "release", "postpone",
+    "limit", NULL};
 static const char *const missed_policy_names[] = {"once", "skip", "all", NULL};
 
 static int push_schedule_result(lua_State *L, const void *payload)
@@ -68,6 +69,9 @@ static int run_schedule_operation(lua_State *L)
         .missed = (enum myco_missed)enum_option(L, "missed", missed_policy_names),
         .schedule = myco__boolean_field(L, 2, "schedule"),
         .final = myco__boolean_field(L, 2, "final"),
+        .successor = myco__boolean_field(L, 2, "successor"),
+        .skip_overlap = myco__boolean_field(L, 2, "skip_overlap"),
+        .key = myco__slice_field(L, 2, "key"),
         .queue = string_option(L, "queue"),
         .id = string_option(L, "id"),
         .subject = string_option(L, "subject"),
@@ -83,6 +87,11 @@ static int run_schedule_operation(lua_State *L)
         .states = (unsigned)number_option(L, "states", 0, 7),
         .limit = (unsigned)number_option(L, "limit", 0, UNSIGNED_OPTION_MAX),
         .timeout_ms = (unsigned)number_option(L, "timeout_ms", 0, UNSIGNED_OPTION_MAX)};
+    operation.limits = (struct myco_queue_limits){
+        .concurrency = (unsigned)number_option(L, "concurrency", 0, UINT32_MAX),
+        .rate = (unsigned)number_option(L, "rate", 0, UINT32_MAX),
+        .key_concurrency = (unsigned)number_option(L, "key_concurrency", 0, UINT32_MAX),
+        .key_rate = (unsigned)number_option(L, "key_rate", 0, UINT32_MAX)};
     lua_getfield(L, 2, "fence");
     operation.fence = (uint64_t)lua_tointeger(L, -1);
     lua_getfield(L, 2, "epoch");

@@ -24,7 +24,7 @@ keep(node.jobs:work("mail", { concurrency = 2 }, function(job)
   if job.data == "slow" then require("mycorrizal.task").sleep "1h" end
   return nil, "the mailbox is full"
 end))
-assert(node.jobs:push("mail", { to = 1234567890123456789 }, { unique = "bounce/1", retries = 0 }))
+assert(node.jobs:push("mail", { to = 1234567890123456789 }, { unique = "bounce/1", retries = 0, key = "<acme>" }))
 assert(node.jobs:push("mail", "slow", { unique = "digest" }))
 assert(node.jobs:push("mail", "later", { unique = "reminder", delay = "2h" }))`;
 
@@ -220,6 +220,23 @@ for (const [look, options] of Object.entries(LOOKS)) {
   });
 }
 
+test("a queue shows its pause, its limits and the keys of its jobs", async () => {
+  await cluster.ask("POST", "/jobs/mail/limit", { concurrency: 8, "key-rate": 2000 });
+  await cluster.ask("POST", "/jobs/mail/pause", {});
+  const { page } = await visit("jobs");
+  await page.getByRole("row", { name: /mail.*paused.*8 at once, 2,000 per second per key/i }).waitFor();
+  await screenshot(page, "jobs-paused");
+  await page.goto(`${cluster.url}/#/jobs/mail?view=dead`);
+  await page.getByRole("cell", { name: "<acme>" }).waitFor();
+  await page.getByText("Limits: 8 at once").waitFor();
+  await screenshot(page, "jobs-paused-queue");
+  assert.deepEqual(await barriers(page), []);
+  await cluster.ask("POST", "/jobs/mail/resume", {});
+  await cluster.ask("POST", "/jobs/mail/limit", { concurrency: 0, "key-rate": 0 });
+  await page.getByText("Limits:").waitFor({ state: "hidden" });
+  await page.context().close();
+});
+
 test("jobs are retried and cancelled", async () => {
   const { page } = await visit("jobs/mail?view=dead");
   await page.getByRole("cell", { name: '{"to":1234567890123456789}' }).waitFor();
@@ -234,7 +251,8 @@ test("jobs are retried and cancelled", async () => {
   await press(page, "Cancel: job digest");
   await press(page, "Cancel job");
   await page.getByText("This queue has no running jobs.").waitFor();
-  assert.deepEqual(await cluster.ask("GET", "/jobs"), [{ queue: "mail", waiting: 1, running: 0, dead: 0 }]);
+  const [{ waiting, running, dead }] = await cluster.ask("GET", "/jobs");
+  assert.deepEqual([waiting, running, dead], [1, 0, 0]);
   assert.ok((await isAudited("jobs retry")) && (await isAudited("jobs cancel")));
   await page.context().close();
 });

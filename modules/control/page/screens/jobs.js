@@ -18,7 +18,20 @@ const WHAT_THEY_ARE = "Workers take jobs from queues. A job is dead once all its
 
 const timeOf = (/** @type {number} */ ms) => `${day(ms)} ${clock(ms)}`;
 const isDelayed = (/** @type {any} */ job) => job.state === "waiting" && job.due_ms > Date.now();
+const progressOf = (/** @type {any} */ job) => `${job.cancelled ? "Stopping" : `${job.progress} %`} on ${job.node}`;
 const isOmitted = (/** @type {any} */ job) => job.data == null && job.size > 0;
+
+/** @param {any} queue */
+function limitsOf(queue) {
+  return [
+    queue.concurrency && `${count(queue.concurrency)} at once`,
+    queue.rate && `${count(queue.rate)} per second`,
+    queue.key_concurrency && `${count(queue.key_concurrency)} at once per key`,
+    queue.key_rate && `${count(queue.key_rate)} per second per key`,
+  ]
+    .filter(Boolean)
+    .join(", ");
+}
 
 /** @param {any} job */
 async function showJob(job) {
@@ -30,12 +43,14 @@ async function showJob(job) {
     `Job ${escapeBytes(job.id)}`,
     [
       facts({
-        State: job.state,
+        State: job.cancelled ? "cancelled, until its handler has stopped" : job.state,
+        Key: job.key ? escapeBytes(job.key) : null,
+        Successor: job.has_successor && "Another job with this ID follows.",
         Created: timeOf(job.made_ms),
         Due: job.state === "waiting" && timeOf(job.due_ms),
         Priority: job.priority,
         Attempts: `${job.attempts} of ${job.retries + 1}`,
-        Progress: job.state === "running" && `${job.progress} % on ${job.node}`,
+        Progress: job.state === "running" && progressOf(job),
         "Last error or note": job.note ? escapeBytes(job.note) : null,
         Size: bytes(job.size),
       }),
@@ -96,7 +111,7 @@ function actions(job) {
     "div",
     { class: "row actions" },
     may("jobs retry") && (job.state === "dead" ? action("Retry", retry) : isDelayed(job) && action("Run now", retry)),
-    may("jobs cancel") && action("Cancel", () => cancel(job)),
+    may("jobs cancel") && (!job.cancelled || job.has_successor) && action("Cancel", () => cancel(job)),
   );
 }
 
@@ -106,13 +121,14 @@ const STATE_COLUMNS = {
     by: "due_ms",
     cell: (job) => (isDelayed(job) ? timeOf(job.due_ms) : "now"),
   },
-  running: { title: "Progress", by: "progress", cell: (job) => `${job.progress} % on ${job.node}` },
+  running: { title: "Progress", by: "progress", cell: progressOf },
   dead: { title: "Created", by: "made_ms", cell: (job) => timeOf(job.made_ms) },
 };
 
 /** @param {string} shown the state */
 const jobColumns = (shown) => [
   { id: "id", title: "Job", width: 200, thin: 100, by: "id", cell: (job) => escapeBytes(job.id) },
+  { id: "key", title: "Key", width: 120, wide: true, by: "key", cell: (job) => escapeBytes(job.key ?? "") },
   { id: "when", width: 166, wide: shown === "dead", thin: 100, ...STATE_COLUMNS[shown] },
   { id: "note", title: "Last error or note", grow: true, wide: shown !== "dead", cell: (job) => escapeBytes(job.note) },
   {
@@ -163,10 +179,14 @@ function oneQueue(context) {
     button("Next jobs", () => attempt(showNext)),
     h("p", null, `Jobs are loaded ${count(LISTED_MAX)} at a time, by ID. Sorting and searching apply to those.`),
   );
+  const settings = h("div", { class: "tools", hidden: true });
   watch("/jobs", (queues, status) => {
     if (status !== 200) return; // The counts need a permission for all queues, which the list of jobs does not.
     const counts = queues.find((/** @type {any} */ one) => one.queue === queue) || { waiting: 0, running: 0, dead: 0 };
     views.offer(tabs(counts));
+    const limits = limitsOf(counts);
+    fill(settings, counts.paused && state("paused"), limits && h("span", null, `Limits: ${limits}`));
+    settings.hidden = !counts.paused && !limits;
     partial.hidden = !id && !after && counts[shown] <= LISTED_MAX;
   });
   const rows = list({
@@ -193,6 +213,7 @@ function oneQueue(context) {
     "div",
     { class: "sheetless filled" },
     head(queue, h("a", { href: address("jobs") }, "All job queues"), all, views),
+    settings,
     partial,
     rows,
   );
@@ -225,6 +246,15 @@ export default function jobs(context) {
     tall: true,
     columns: [
       { id: "queue", title: "Queue", grow: true, sort: (row) => row.queue, cell: (row) => row.queue },
+      {
+        id: "state",
+        title: "State",
+        width: 110,
+        thin: 84,
+        sort: (row) => Number(row.paused),
+        cell: (row) => (row.paused ? state("paused") : "active"),
+      },
+      { id: "limits", title: "Limits", grow: true, wide: true, cell: (row) => limitsOf(row) || "none" },
       ...counted,
     ],
   });
@@ -233,7 +263,7 @@ export default function jobs(context) {
   context.watch("/jobs", (queues, status) => {
     grid.hidden = status !== 200 || !queues.length;
     if (status !== 200) return void fill(instead, unavailable("the job queues", status, queues.detail));
-    fill(instead, grid.hidden && empty("No jobs", "A queue appears here while it has waiting, running or dead jobs."));
+    fill(instead, grid.hidden && empty("No jobs", "A queue appears here while it has jobs or limits, or is paused."));
     return grid.update(queues);
   });
   return h("div", { class: "sheetless filled" }, head("Job queues", WHAT_THEY_ARE), instead, grid);

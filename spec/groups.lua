@@ -265,6 +265,11 @@ local groups <const> = {
       spec/modules/workflow_verify_spec.lua spec/modules/workflow_verify_types_spec.lua]],
   },
   {
+    name = "postgres-relay", minutes = 1, about = "The example that pushes jobs from a PostgreSQL table, through kills",
+    covers = "scripts/examples/postgres-relay runtime/core/outbox/",
+    tests = "spec/end_to_end/postgres_relay_spec.lua",
+  },
+  {
     name = "table-errors", minutes = 7, about = "Paused tables and large values, between all databases",
     covers = [[modules/connectors/postgres modules/connectors/mysql modules/connectors/sql
       modules/workflow/lua/mycorrizal/connector/table_ modules/workflow/lua/mycorrizal/workflow/engine/paused_]],

@@ -136,8 +136,8 @@ describe("the promises", function()
   local mutants <const>, pages <const> = read_mutants(source.read(MUTANTS)), {}
   for name in contents:gmatch "\n| %b[]%((.-)%)" do pages[#pages + 1] = "docs/" .. name end
 
-  it("are searched in the ten embedding pages", function()
-    assert.same({ 10, GUARANTEES }, { #pages, pages[#pages] })
+  it("are searched in the eleven embedding pages", function()
+    assert.same({ 11, GUARANTEES }, { #pages, pages[#pages] })
   end)
 
   for _, paths in ipairs { pages, SUPPLEMENTS } do

@@ -276,6 +276,11 @@ local groups <const> = {
     tests = "spec/connectors/table_errors_spec.lua",
   },
   {
+    name = "replicas", minutes = 3, about = "Replicas behind random steps, compared with the same query on the source",
+    covers = "modules/connectors/postgres modules/transforms/ modules/workflow/ spec/support/random_replica.lua",
+    tests = "spec/connectors/transformed_replica_spec.lua spec/connectors/change_steps_spec.lua",
+  },
+  {
     name = "values", minutes = 2, about = "Every type through every source, destination and kind of step",
     covers = "modules/connectors/ modules/transforms/ modules/parquet/ modules/workflow/ spec/support/value_matrix/",
     tests = "spec/end_to_end/workflow_value_matrix_spec.lua",

@@ -74,7 +74,7 @@ describe("a keyed destination", function()
     ['{ "keep", fields = { "name", "content" } }'] = "in.jsonl:3: .*removes the field _op",
     ['function(r) r.size = 1 end, { "drop", fields = { "_op" } }'] = "in.jsonl:3: .*removes the field _op",
     ['{ "keep", fields = { "name", "_op" } }'] = "in.jsonl:3: .*removes the field _old",
-    ['{ "filter", where = "name != \'c\'" }, { "drop", fields = { "_op" } }'] = "in.jsonl:4: .*this delete",
+    ['{ "filter", where = "name != \'c\'" }, { "drop", fields = { "_op" } }'] = "in.jsonl:3: .*this delete",
     ['{ "keep", fields = { "name", "content", "_op", "_old" } }'] = "in.jsonl:6: .*removes the field _unchanged",
     ['{ "format", fields = { name = "item-{name}" } }'] = "in.jsonl:3: .*cannot derive the previous key",
     ['function(r) r.name = "item-" .. r.name end'] = "in.jsonl:3: .*not the previous key",

@@ -62,6 +62,19 @@ describe("the first copy of a table", function()
     }, seen)
   end)
 
+  it("delivers the updates that a copied row includes, if a step may drop that row", function()
+    server:ask "insert into t select i, 'old' from generate_series(1, 20) i"
+    local begin <const> = copies.begin_chunk
+    finally(function() copies.begin_chunk = begin end)
+    function copies.begin_chunk(...)
+      copies.begin_chunk = begin
+      server:ask "update t set name = 'new' where id = 1"
+      return begin(...)
+    end
+    function source.context.selects_rows() return true end
+    assert.equal('{"_op":"update","_table":"public.t","id":1,"name":"new"}', source:run()[1])
+  end)
+
   -- Runs `sql` after the first chunk was selected, and checks that the records reproduce the table.
   local function assert_equal_despite(sql, options)
     local fault = core.fault

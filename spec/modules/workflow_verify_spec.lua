@@ -197,11 +197,11 @@ describe("syncing a database", function()
     run(2, "resync")
   end)
 
-  it("does not compare through a transform, or with a destination that is behind and stalled", function()
-    local ask <const> = define("postgres", '{ "drop", fields = { "name" } },')
-    assert.matches("not compared: the step drop can change or omit rows", (run(3, "verify")), 1, true)
+  it("does not compare through a function, or with a destination that is behind and stalled", function()
+    local ask <const> = define("postgres", "function() end,")
+    assert.matches("not compared: the step function is not a built-in step", (run(3, "verify")), 1, true)
     local source <close> = assert(io.open(file))
-    helper.write(file, (source:read("a"):gsub('{ "drop".-} },', "")))
+    helper.write(file, (source:read("a"):gsub("function%(%) end,", "")))
     local workflow <const> = start "run"
     await_log(workflow, "all tables have been copied")
     ask "alter table hot add check (n >= 0)"

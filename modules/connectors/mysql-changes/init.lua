@@ -56,6 +56,7 @@ for name, option in pairs(connection_options.OPTIONS) do OPTIONS[name] = option 
 ---@field read_until integer? The log location to reach before the next step of a copy.
 ---@field snapshot connectors.binlog.snapshot?
 ---@field copy_end { table: connectors.binlog.table, key: string[]? }? The key at which the current copy ends.
+---@field overwrites_rows boolean? The rows that were copied last may replace outdated ones in the destinations.
 ---@field chunk_rows integer? The row limit of the next chunk.
 ---@field copy_wait { since_ms: number, is_reported: boolean? }? Set while the current table copy has to wait.
 ---@field copied_ms table<string, number> When each table's last copy finished.
@@ -161,6 +162,7 @@ return {
   inspect = function(options, context) return failure.catch(with_connected_handle, options, context, inspect) end,
   schemas = function(handle) return handle.schemas end,
   copies = list_copies,
+  replaces = function(handle) return handle.overwrites_rows and "copy" or nil end,
   copy_states = function(handle) return handle.copy_states end,
   -- A table that awaits a copy after a cascade can count as done, although it lacks a part of that transaction.
   splits_transaction = function(handle)

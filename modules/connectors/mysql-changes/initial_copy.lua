@@ -103,6 +103,7 @@ local function add_truncate_records(handle, current)
 end
 
 local function record_copy_progress(handle, copy, count, key, order)
+  handle.overwrites_rows = copy.is_stale
   core.fault "changes.piece"
   if not copy.rows then
     handle.context.log("info", ("copying %s, because %s"):format(copy.name, copy.reason or "an earlier run planned it"))

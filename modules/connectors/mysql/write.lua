@@ -15,7 +15,7 @@ local M <const> = {}
 local MISSING_ROW_ERROR <const> = {
   code = 0, state = "23000",
   message = "cannot apply the update: the row does not exist, and the change record lacks the columns needed to insert "
-    .. "it",
+    .. "it: set `replica identity full` on the source table, and copy the table again",
 }
 local ER_DIVISION_BY_ZERO <const> = 1365 -- statement.lua raises it on purpose, for a conflict in another unique index.
 local ER_DATA_TRUNCATED <const>, ER_DEPRECATED_SYNTAX <const> = 1265, 1287

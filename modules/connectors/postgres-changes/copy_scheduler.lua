@@ -66,6 +66,7 @@ local function begin_chunk(handle, can_pause)
   local function try_begin_chunk()
     if table_copy.table.keyless and not can_pause then return false end
     if table_copy.table.keyless then return keyless_copy.open_snapshot_cursor(handle, table_copy) end
+    table_copy.is_filtered = handle.context.selects_rows and handle.context.selects_rows()
     local ok, message, code = initial_copy.begin_chunk(handle.control, handle.decoder, table_copy,
       handle.context.batch_size)
     if ok then handle.pending_copy = table_copy end

@@ -10,8 +10,8 @@ local initial_copy <const> = require "connectors.postgres-changes.initial_copy"
 local inspection <const> = require "connectors.postgres-changes.inspection"
 local loop <const> = require "mycorrizal.io.loop"
 local lost_identity <const> = require "connectors.postgres-changes.lost_identity"
-local moved_rows <const> = require "connectors.postgres-changes.moved_rows"
 local native <const> = require "mycorrizal.modules.native"
+local omitted_values <const> = require "connectors.postgres-changes.omitted_values"
 local postgres_session <const> = require "connectors.postgres.session"
 local replica_identity <const> = require "connectors.postgres-changes.replica_identity"
 local replication_slot <const> = require "connectors.postgres-changes.replication_slot"
@@ -257,8 +257,8 @@ local function read_changes(handle)
     if result == "broken" then
       return abort_stream(handle, "the server sent a replication message that is not valid pgoutput", "EIO")
     end
-    if result == "moved" then
-      local ok, message, code = moved_rows.complete_update(handle, detail)
+    if result == "partial" then
+      local ok, message, code = omitted_values.complete_update(handle, detail)
       if not ok then return abort_stream(handle, message, code) end
       if is_full then return deliver_batch(handle) end
     elseif result == "mark" and handle.pending_copy.must_continue and handle.pending_copy.next_position.done then
@@ -351,7 +351,7 @@ end
 return {
   name = "postgres-changes", title = "PostgreSQL changes (CDC)", native = "postgres",
   kind = "source",
-  tells_changes = true,
+  tells_changes = true, completes_updates = true,
   connection = "postgres",
   doc = "Reads inserts, updates and deletes from PostgreSQL tables as they are committed (change data capture).",
   options = OPTIONS,
@@ -363,6 +363,7 @@ return {
   close = unpublish_and_close,
   inspect = inspect_source_database,
   resyncs = true,
+  replaces = function(handle, part) return initial_copy.overwrites_rows(handle.state, part) and "copy" or nil end,
   schemas = function(handle) return handle.schemas end,
   copy_states = function(handle) return handle.copy_states and handle.copy_states.reported end,
   splits_transaction = function(handle) return (handle.position and handle.position.change or 0) > 0 end,

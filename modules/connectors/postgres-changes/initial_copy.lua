@@ -4,7 +4,7 @@
 --     part "copy public.orders"     {offset = 3000, key = {"3000"}} … {offset = 4711, done = true}
 --
 -- A copy ends at the highest key that existed at its first chunk. Rows with higher keys arrive as changes. If an update
--- moves a row out of the range still to be copied, moved_rows.lua fetches the values that the update omits.
+-- moves a row out of the range still to be copied, omitted_values.lua fetches the values that the update omits.
 -- A copy that replaces earlier rows begins with a truncate record, whose position is {offset = 0, change = 1}.
 
 local core <const> = require "mycorrizal.core"
@@ -23,7 +23,8 @@ local DRY_RUN_SAMPLE_BYTES <const> = 1 << 20 -- The maximum size of a table's ro
 ---@field table connectors.changes.table
 ---@field position { offset: integer, change: integer?, key: string[]?, done: boolean? }
 ---@field must_empty boolean? The truncate record has not been delivered yet.
----@field must_continue boolean? The current chunk must not be the last one: see moved_rows.lua.
+---@field must_continue boolean? The current chunk must not be the last one: see omitted_values.lua.
+---@field is_filtered boolean? A step may drop a copied row, so that row cannot stand in for an update.
 ---@field is_outdated boolean? The table's definition must be read again before the next chunk.
 ---@field last_key string[]? The key at which the copy ends. A new run determines it again.
 ---@field next_last_key string[]? The value of `last_key` after the current chunk.
@@ -70,6 +71,15 @@ end
 function M.awaits_truncate(state, name, positions)
   return state.emptied[name] ~= nil and state.emptied[name] == state.copy[name]
     and not positions[M.position_key(state, name)]
+end
+
+--- Returns whether a part is a later copy of a table, which does not begin with a truncate record.
+---@param state connectors.changes.state
+---@param part string
+---@return boolean
+function M.overwrites_rows(state, part)
+  local name <const> = part:match("^" .. COPY_PARTITION_PREFIX .. "(.*) %d+$")
+  return name ~= nil and M.position_key(state, name) == part and state.emptied[name] ~= state.copy[name]
 end
 
 --- Returns the initial table copies that have not finished.
@@ -174,7 +184,8 @@ local function read_chunk(session, decoder, copy, marker, size)
     session:execute("rollback")
     return nil, tables.explain_read_error(value or { message = "the database connection was closed" })
   end
-  local row_count, key = decoder:hold(session.pq, copy.table, snapshot, marker, not copy.stops[1])
+  local replaces_changes <const> = not copy.stops[1] and not copy.is_filtered
+  local row_count, key = decoder:hold(session.pq, copy.table, snapshot, marker, replaces_changes)
   session:discard_results()
   local needs_last_key <const> = row_count and row_count > 0 and copy.part and not copy.stops[1]
   local result, err = session:execute((needs_last_key and last_key_sql(session, copy) or "") .. "commit")

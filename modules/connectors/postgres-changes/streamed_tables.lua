@@ -10,6 +10,7 @@ local publication <const> = require "connectors.postgres-changes.publication"
 local replication_slot <const> = require "connectors.postgres-changes.replication_slot"
 local schema_changes <const> = require "connectors.postgres-changes.schema_changes"
 local table_errors <const> = require "mycorrizal.connector.table_errors"
+local table_schema <const> = require "mycorrizal.connector.table_schema"
 local tables <const> = require "connectors.postgres-changes.tables"
 
 local M <const> = {}
@@ -137,6 +138,9 @@ function M.register_with_decoder(handle, streamed_table)
         or not deep_equal(tables.column_types(relation), tables.column_types(copy.table))
       if copy.is_outdated and handle.pending_copy == copy then initial_copy.drop_chunk(handle) end
     end
+  end
+  for _, column in ipairs(handle.context.needs_value and relation.columns or {}) do
+    column.needed = handle.context.needs_value(table_schema.field(column.name))
   end
   keyless_changes.register_table(handle, relation)
   return true

@@ -226,7 +226,7 @@ static bool are_all_columns_keys(const struct change_table *table)
 }
 
 static void add_update(struct change_decoder *changes, struct rec_batch *batch,
-    struct change_table *table, bool key_changed)
+    struct change_table *table, bool key_changed, bool is_superseded)
 {
     struct rec_cell *cells = changes->cells, *old = changes->old;
     struct myco_buf unchanged_columns = {0};
@@ -242,9 +242,21 @@ static void add_update(struct change_decoder *changes, struct rec_batch *batch,
         myco_buf_move(&changes->scratch, &unchanged_columns);
         add_meta_field(changes, batch, row, FIELD_UNCHANGED, REC_LIST);
     }
-    if (row && table->is_copying && (has_unchanged_columns || table->is_keyless))
+    if (row &&
+        (is_superseded || (table->is_copying && (has_unchanged_columns || table->is_keyless))))
         add_meta_field(changes, batch, row, FIELD_COPYING, REC_TRUE);
     myco_buf_free(&unchanged_columns);
+}
+
+/* Returns whether a step needs a value that the update omits. Any change of the key counts as well,
+ * because the lookups of earlier updates may have found no row, or another one, at the old key. */
+static bool needs_lookup(
+    const struct change_table *table, const struct rec_cell *cells, bool key_changed)
+{
+    for (uint32_t i = 0; i < table->column_count; i++)
+        if (table->columns[i].is_needed && (key_changed || cells[i].type == REC_UNCHANGED))
+            return true;
+    return false;
 }
 
 static void read_update(struct change_decoder *changes, struct rec_batch *batch,
@@ -259,9 +271,11 @@ static void read_update(struct change_decoder *changes, struct rec_batch *batch,
     if (reconcile_with_chunk(changes, batch, table, key_changed ? old : cells) && !key_changed)
         return;
     bool may_be_missing = table->is_copying && batch->row_count == rows_before;
-    changes->has_pending_key_update =
-        key_changed && may_be_missing && list_unchanged_columns(changes, table, cells);
-    if (!changes->has_pending_key_update) add_update(changes, batch, table, key_changed);
+    changes->pending_changes_key = key_changed;
+    changes->has_pending_update =
+        ((key_changed && may_be_missing) || needs_lookup(table, cells, key_changed)) &&
+        list_unchanged_columns(changes, table, cells);
+    if (!changes->has_pending_update) add_update(changes, batch, table, key_changed, false);
 }
 
 static bool is_value_missing(const struct change_decoder *changes, uint32_t column)
@@ -270,7 +284,7 @@ static bool is_value_missing(const struct change_decoder *changes, uint32_t colu
            !changes->table->columns[column].is_ignored;
 }
 
-void change_describe_key_update(
+void change_describe_pending_update(
     lua_State *L, const struct change_decoder *changes, const struct rec_batch *batch)
 {
     const struct change_table *table = changes->table;
@@ -278,6 +292,9 @@ void change_describe_key_update(
     lua_createtable(L, 0, 4);
     record_set_integer(L, "oid", table->oid);
     record_set_integer(L, "transaction", changes->xid);
+    record_set_boolean(L, "changes_key", changes->pending_changes_key);
+    record_set_boolean(
+        L, "is_needed", needs_lookup(table, changes->cells, changes->pending_changes_key));
     lua_newtable(L); /* key */
     lua_newtable(L); /* missing */
     for (uint32_t i = 0; i < table->column_count; i++) {
@@ -296,7 +313,7 @@ void change_describe_key_update(
     lua_setfield(L, -2, "key");
 }
 
-void change_add_pending_key_update(
+void change_add_pending_update(
     lua_State *L, struct change_decoder *changes, struct rec_batch *batch, int values)
 {
     lua_Integer count = 0;
@@ -310,8 +327,10 @@ void change_add_pending_key_update(
         if (text) changes->cells[i].offset = rec_batch_add_text(batch, text, (uint32_t)size);
         lua_pop(L, 1);
     }
-    changes->has_pending_key_update = false;
-    if (!batch->failed) add_update(changes, batch, changes->table, true);
+    changes->has_pending_update = false;
+    if (!batch->failed)
+        add_update(
+            changes, batch, changes->table, changes->pending_changes_key, !lua_istable(L, values));
 }
 
 static void read_delete(struct change_decoder *changes, struct rec_batch *batch,

@@ -79,6 +79,7 @@ static void read_column(
     column->decoding_code = (uint8_t)read_column_decoding(L, index);
     column->is_key = record_get_boolean(L, index, "key");
     column->is_ignored = record_get_boolean(L, index, "ignore");
+    column->is_needed = record_get_boolean(L, index, "needed");
     column->name = dup_string_field(L, index, "name");
     column->server_name_size = column->name.size;
     if (is_change && change_is_reserved_name(column->name)) {

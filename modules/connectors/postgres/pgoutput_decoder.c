@@ -164,7 +164,7 @@ static int reset_decoder(lua_State *L)
     struct change_decoder *changes = check_decoder(L);
     changes->position = (struct change_log_position){
         (uint64_t)luaL_checkinteger(L, 2), (uint32_t)luaL_checkinteger(L, 3)};
-    changes->in_transaction = changes->saw_marker = changes->has_pending_key_update = false;
+    changes->in_transaction = changes->saw_marker = changes->has_pending_update = false;
     forget_tables(changes); /* The server describes the tables again in a new stream. */
     changes->seen_xids.horizon_xid = (uint32_t)luaL_optinteger(L, 4, 0);
     changes->seen_xids.added_count = 0;
@@ -234,11 +234,11 @@ static int push_result(lua_State *L, struct change_decoder *changes, enum decode
     return 2;
 }
 
-static int push_key_update(lua_State *L, struct change_decoder *changes, struct rec_batch *batch,
-    enum decode_result result)
+static int push_pending_update(lua_State *L, struct change_decoder *changes,
+    struct rec_batch *batch, enum decode_result result)
 {
-    lua_pushliteral(L, "moved");
-    change_describe_key_update(L, changes, batch);
+    lua_pushliteral(L, "partial");
+    change_describe_pending_update(L, changes, batch);
     lua_pushboolean(L, result == DECODE_FULL);
     return 3;
 }
@@ -247,7 +247,7 @@ static int push_key_update(lua_State *L, struct change_decoder *changes, struct 
  * - "full": the batch has `size` bytes. "wait": no more input is available.
  * - "table" and a description: call define() next. "mark": the chunk's marker has arrived.
  * - "ended": the server stopped streaming. "broken": the input is not valid pgoutput.
- * - "moved", a description and whether the batch is full: call complete() next. */
+ * - "partial", a description and whether the batch is full: call complete() next. */
 static int decode_changes(lua_State *L)
 {
     struct change_decoder *changes = check_decoder(L);
@@ -272,7 +272,7 @@ static int decode_changes(lua_State *L)
         int results = result == DECODE_CONTINUE ? 0 : push_result(L, changes, result, message);
         PQfreemem(bytes);
         if (batch->failed) return luaL_error(L, "a change exceeds the maximum batch size");
-        if (changes->has_pending_key_update) return push_key_update(L, changes, batch, result);
+        if (changes->has_pending_update) return push_pending_update(L, changes, batch, result);
         if (results) return results;
     }
 }
@@ -316,13 +316,13 @@ static int drop_chunk(lua_State *L)
     return 0;
 }
 
-/* complete(batch, values): adds the pending key update with the values it lacked. Returns true. */
-static int complete_key_update(lua_State *L)
+/* complete(batch, values): adds the pending update with the values it lacked. Returns true. */
+static int complete_update(lua_State *L)
 {
     struct change_decoder *changes = check_decoder(L);
     struct rec_batch *batch = connector_check_batch(L, 2);
-    luaL_argcheck(L, changes->has_pending_key_update, 1, "no update is waiting for its values");
-    change_add_pending_key_update(L, changes, batch, 3);
+    luaL_argcheck(L, changes->has_pending_update, 1, "no update is waiting for its values");
+    change_add_pending_update(L, changes, batch, 3);
     if (batch->failed) return luaL_error(L, "a change exceeds the maximum batch size");
     lua_pushboolean(L, 1);
     return 1;
@@ -426,7 +426,7 @@ void pg_register_changes(lua_State *L)
     static const luaL_Reg methods[] = {{"start", reset_decoder}, {"stop", set_stop_position},
         {"define", define_table_decoding}, {"copying", set_table_is_copying},
         {"take", decode_changes}, {"hold", hold_copy_chunk}, {"rows", emit_initial_copy_chunk},
-        {"watch", set_xid_tracking}, {"drop_rows", drop_chunk}, {"complete", complete_key_update},
+        {"watch", set_xid_tracking}, {"drop_rows", drop_chunk}, {"complete", complete_update},
         {"truncate", add_truncate}, {"truncates", take_truncates}, {"at", get_wal_position},
         {"needs_status", take_reply_request}, {"close", close_decoder}, {"__gc", close_decoder},
         {"__close", close_decoder}, {NULL, NULL}};

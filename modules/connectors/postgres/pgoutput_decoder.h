@@ -18,6 +18,7 @@ struct change_column {
     uint16_t id;             /* The field ID in the batch's keys, or REC_NO_ID. */
     uint8_t decoding_code;
     bool is_key, is_ignored;
+    bool is_needed; /* A step needs the value, even if an update leaves it unchanged. */
 };
 
 /* A PostgreSQL snapshot, which tells whose changes a query saw. An XID is a transaction ID. */
@@ -51,7 +52,7 @@ enum { CHANGE_NO_OFFSET = UINT32_MAX };
 
 /* Creates a table from the Lua table at `index`:
  * {oid =, name =, plain =, copying =, ignore =, columns = {{name =, form =, key =, ignore =}, …}}
- * Optional fields are root, keyless, awaits_copy and copied = {snapshot =, lsn =}. Raises errors
+ * Optional fields are a column's needed, root, keyless, awaits_copy and copied = {snapshot =, lsn =}. Raises errors
  * only before it has allocated anything. */
 struct change_table *change_table_new(
     lua_State *L, int index, struct rec_keys *keys, const uint16_t fields[CHANGE_META_FIELDS]);
@@ -121,8 +122,8 @@ struct change_decoder {
     struct seen_xids seen_xids;
     uint32_t relation_oid; /* The table's OID if the last message was a Relation, or else 0. */
     uint32_t previous_relation_oid; /* The previous value of `relation_oid`. */
-    /* An update that changed a key is waiting for change_add_pending_key_update(). */
-    bool has_pending_key_update;
+    /* An update that omits values is waiting for change_add_pending_update(). */
+    bool has_pending_update, pending_changes_key;
     /* Pairs of a table's OID and the transaction that truncated it. */
     struct myco_buf truncated_tables;
 };
@@ -136,11 +137,12 @@ void change_reserve_cells(struct change_decoder *changes, uint32_t columns);
 /* Adds the record for an 'I'nsert, 'U'pdate, 'D'elete or 'T'runcate. False if it is malformed. */
 bool change_read_row(struct change_decoder *changes, struct rec_batch *batch,
     struct pg_message message, uint64_t kind);
-/* Pushes {oid, transaction, key, missing} for an update that changes a key but omits values. */
-void change_describe_key_update(
+/* Pushes {oid, transaction, key, missing, changes_key, is_needed} for the pending update. */
+void change_describe_pending_update(
     lua_State *L, const struct change_decoder *changes, const struct rec_batch *batch);
-/* Adds the pending primary-key update. Its missing values are in the Lua list at index `values`. */
-void change_add_pending_key_update(
+/* Adds the pending update. Its missing values are in the Lua list at index `values`. Without that
+ * list, a later record supersedes the update, which is therefore marked with `_copying`. */
+void change_add_pending_update(
     lua_State *L, struct change_decoder *changes, struct rec_batch *batch, int values);
 /* Adds the truncate record with which a new copy of a table begins. */
 void change_add_truncate(

@@ -210,7 +210,8 @@ function M.rejection_reason(group, err)
     return sql_destination.NO_EQUAL_ROW
   end
   if err.state ~= SQLSTATE_DIVISION_BY_ZERO or group.what ~= "update" and group.what ~= "move" then return nil end
-  return "cannot apply the update: the row does not exist, and the change record lacks the columns needed to insert it"
+  return "cannot apply the update: the row does not exist, and the change record lacks the columns needed to insert "
+    .. "it: set `replica identity full` on the source table, and copy the table again"
 end
 
 return M

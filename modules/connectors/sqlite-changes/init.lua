@@ -327,6 +327,7 @@ return {
   name = "sqlite-changes", title = "SQLite changes (CDC)", native = "sqlite",
   kind = "source",
   tells_changes = true,
+  replaces = function() return "insert" end, -- Only the last change of each key is captured.
   connection = "sqlite",
   near = "machine",
   doc = "Reads inserts, updates and deletes from SQLite tables by using triggers (change data capture).",

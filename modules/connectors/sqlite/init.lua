@@ -10,7 +10,7 @@ local target_table <const> = require "connectors.sqlite.target_table"
 local writable_path <const> = require "mycorrizal.connector.writable_path"
 
 local MISSING_ROW_REASON <const> = "cannot apply the update: the row does not exist, and the change record lacks the "
-  .. "columns needed to insert it"
+  .. "columns needed to insert it: set `replica identity full` on the source table, and copy the table again"
 
 -- Opens the database. Where a real run would create the file, a dry run uses an empty in-memory database.
 local function open_session(handle)

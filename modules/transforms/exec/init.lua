@@ -62,7 +62,7 @@ local function replace_records(handle, batch, records, rows, has_arrays)
     end
   end
   if handle.program.is_typed then replies:restore_types() end
-  batch:replace(replies, reply_rows, handle.program)
+  handle.new_rows = batch:replace(replies, reply_rows, handle.program)
 end
 
 -- Drops, replaces or fails each record according to the program's reply.
@@ -105,6 +105,7 @@ end
 
 local function process_batch(handle, batch)
   local lines, row_numbers = {}, {}
+  handle.new_rows = nil
   local is_typed <const> = handle.program.is_typed
   local records <const>, last_row <const> = batch:sample(1, batch:count())
   local types <const> = is_typed and types_with_decimals(batch, handle.options.declared)
@@ -154,6 +155,7 @@ return {
   },
   open = open_transform,
   pass = process_batch,
+  new_rows = function(handle) return handle.new_rows end,
   finish = function(handle) return handle.process:finish() end,
   close = function(handle) handle.process:stop() end,
 }

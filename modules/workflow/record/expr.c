@@ -219,14 +219,22 @@ bool rec_expr_is_true(struct rec_expr *expr, struct rec_row *row)
 enum truth { TRUTH_FALSE, TRUTH_UNKNOWN, TRUTH_TRUE };
 
 /* `_op` and `_table` describe the change, and are not columns. */
-static bool reads_null_column(struct rec_expr *expr, uint16_t index)
+static bool is_unknown_column(struct rec_expr *expr, struct rec_field_ref *ref)
+{
+    if (strcmp(ref->name, "_op") == 0 || strcmp(ref->name, "_table") == 0) return false;
+    struct rec_cell value = rec_ref_value(ref, expr->batch, expr->row);
+    if (rec_is_null(value) || value.flags & REC_UNRELIABLE) return true;
+    int parent = ref->path.data ? rec_lookup_find(&ref->parent, expr->batch, expr->row) : -1;
+    return parent >= 0 &&
+           expr->batch->cells[expr->row->first_cell + (uint32_t)parent].flags & REC_UNRELIABLE;
+}
+
+static bool reads_unknown_column(struct rec_expr *expr, uint16_t index)
 {
     const struct rec_node *node = &expr->nodes[index];
-    if (node->op == REC_OP_FIELD)
-        return strcmp(node->ref->name, "_op") != 0 && strcmp(node->ref->name, "_table") != 0 &&
-               rec_is_null(rec_eval(expr, index));
+    if (node->op == REC_OP_FIELD) return is_unknown_column(expr, node->ref);
     for (uint16_t i = node->first_child; i; i = expr->nodes[i].next_sibling)
-        if (reads_null_column(expr, i)) return true;
+        if (reads_unknown_column(expr, i)) return true;
     return false;
 }
 
@@ -250,7 +258,7 @@ static enum truth eval_truth(struct rec_expr *expr, uint16_t index)
         uint16_t then = rec_second_operand(expr, node);
         return eval_truth(expr, condition == TRUTH_TRUE ? then : expr->nodes[then].next_sibling);
     }
-    if (reads_null_column(expr, index)) return TRUTH_UNKNOWN;
+    if (reads_unknown_column(expr, index)) return TRUTH_UNKNOWN;
     return rec_eval_bool(expr, index) ? TRUTH_TRUE : TRUTH_FALSE;
 }
 

@@ -25,7 +25,7 @@ void rec_expr_bind_batch(struct rec_expr *expr, struct rec_batch *batch);
 /* Evaluates a condition. If that fails, marks the row as failed and returns false. */
 bool rec_expr_is_true(struct rec_expr *expr, struct rec_row *row);
 /* The same for a change record that has only some of its row's columns. Returns false only if the
- * condition is false whatever the values of its null or missing columns are. */
+ * condition is false whatever the values of its null, missing or REC_UNRELIABLE columns are. */
 bool rec_expr_may_be_true(struct rec_expr *expr, struct rec_row *row);
 /* Sets *value, valid only in this batch and with no field name. False if the row failed. */
 bool rec_expr_eval(struct rec_expr *expr, struct rec_row *row, struct rec_cell *value);

@@ -424,6 +424,9 @@ void myco__define_batch_type(lua_State *L)
         {"column_types", myco__batch_column_types}, {"restore_types", myco__batch_restore_types},
         {"save_originals", myco__batch_save_originals},
         {"replace", myco__batch_replace_with_replies}, {"packed", myco__batch_pack_records},
-        {"summarize", myco__batch_summarize}, {"renumber", batch_renumber}, {NULL, NULL}};
+        {"summarize", myco__batch_summarize}, {"arrange", myco__batch_arrange_fields},
+        {"restore", myco__batch_restore_row}, {"distrust", myco__batch_distrust_fields},
+        {"to_delete", myco__batch_turn_into_delete}, {"split_updates", myco__batch_split_updates},
+        {"renumber", batch_renumber}, {NULL, NULL}};
     myco__define_record_type(L, MYCO_LUA_BATCH_METATABLE, methods, batch_gc);
 }

@@ -117,7 +117,17 @@ int myco__batch_types(lua_State *L);
 int myco__batch_column_types(lua_State *L);
 int myco__batch_restore_types(lua_State *L);
 int myco__batch_save_originals(lua_State *L);
+int myco__batch_arrange_fields(lua_State *L);
 int myco__batch_replace_with_replies(lua_State *L); /* replies.c */
+/* Batch methods in change_rows.c. */
+int myco__batch_restore_row(lua_State *L);
+int myco__batch_distrust_fields(lua_State *L);
+int myco__batch_turn_into_delete(lua_State *L);
+int myco__batch_split_updates(lua_State *L);
+/* Removes the first `count` rows, after their replacements were appended. `new_indexes` has the
+ * final index of each replaced row. */
+void myco__remove_leading_rows(
+    struct rec_batch *batch, uint32_t count, const uint32_t *new_indexes);
 /* Returns the row whose number is at `index`, or raises an error. */
 struct rec_row *myco__check_row(lua_State *L, int index, struct rec_batch *batch);
 /* Pushes a value as JSON text. The batch's userdata must be at stack index 1. */

@@ -133,6 +133,7 @@ static int add_rows(lua_State *L)
     struct rec_batch *batch = &myco__check_record_batch(L, 2)->batch;
     bool is_source = lua_toboolean(L, 3), is_first_pass = self->begin == 0;
     for (uint32_t i = 0; i < batch->row_count; i++) {
+        if (batch->rows[i].flags) continue;
         uint64_t id, checksum = hash_row(L, self, batch, &batch->rows[i], &id);
         uint32_t bucket_index = (uint32_t)(id >> 32) % BUCKET_COUNT;
         struct checksum_bucket *bucket = &self->buckets[bucket_index];
@@ -215,6 +216,7 @@ static int digest_selected_rows(lua_State *L)
     luaL_checktype(L, 3, LUA_TTABLE);
     luaL_checktype(L, 4, LUA_TTABLE);
     for (uint32_t i = 0; i < batch->row_count; i++) {
+        if (batch->rows[i].flags) continue;
         uint64_t id;
         hash_row(L, self, batch, &batch->rows[i], &id);
         bool is_wanted = lua_rawgeti(L, 3, (lua_Integer)id) == LUA_TNUMBER;

@@ -78,6 +78,39 @@ int myco__batch_drop_row(lua_State *L)
     return 0;
 }
 
+void myco__remove_leading_rows(struct rec_batch *batch, uint32_t count, const uint32_t *new_indexes)
+{
+    batch->row_count -= count;
+    if (count) memmove(batch->rows, batch->rows + count, batch->row_count * sizeof *batch->rows);
+    for (uint32_t i = 0; i < batch->failure_count; i++)
+        batch->failures[i].row = new_indexes[batch->failures[i].row];
+}
+
+/* arrange(names [, by_position]): gives each record exactly these fields, in this order. It takes
+ * their values from the fields with the same name or position, and a missing one becomes null. */
+int myco__batch_arrange_fields(lua_State *L)
+{
+    struct rec_batch *batch = &myco__check_record_batch(L, 1)->batch;
+    luaL_checktype(L, 2, LUA_TTABLE);
+    bool by_position = lua_toboolean(L, 3);
+    batch->matches_input = false;
+    for (struct rec_row *row = batch->rows; row < batch->rows + batch->row_count; row++) {
+        if (row->flags) continue;
+        const struct rec_row before = *row;
+        *row = (struct rec_row){.first_cell = batch->cell_count, .shape_id = REC_SHAPE_EMPTY};
+        for (int i = 0; lua_rawgeti(L, 2, i + 1) != LUA_TNIL; i++, lua_pop(L, 1)) {
+            struct myco_slice name = myco__check_slice(L, -1);
+            int index = by_position ? i : rec_find_by_name(batch, &before, name);
+            struct rec_cell *cell = rec_ensure_by_name(batch, row, name);
+            if (!cell) return luaL_error(L, "out of memory while arranging fields");
+            if (index >= 0 && index < before.cell_count)
+                rec_cell_assign(cell, batch->cells[before.first_cell + (uint32_t)index]);
+        }
+        lua_pop(L, 1);
+    }
+    return 0;
+}
+
 /* types(): returns { [row] = JSON } for the records that have types which JSON lacks. */
 int myco__batch_types(lua_State *L)
 {

@@ -202,7 +202,8 @@ static bool has_integer_beyond_double(const struct rec_batch *replies)
 }
 
 /* replace(replies, rows, program): replaces records with replies. `rows` maps a row number to the
- * list of its rows in `replies`. `program` has the fields of struct comparison, and is updated. */
+ * list of its rows in `replies`. `program` has the fields of struct comparison, and is updated.
+ * Returns the new number of each row, which is that of its first reply. */
 int myco__batch_replace_with_replies(lua_State *L)
 {
     struct rec_batch *batch = &myco__check_record_batch(L, 1)->batch;
@@ -230,10 +231,11 @@ int myco__batch_replace_with_replies(lua_State *L)
         lua_pop(L, 1);
     }
     if (batch->failed) return luaL_error(L, "out of memory while storing a program's replies");
-    batch->row_count -= input_rows;
-    if (input_rows)
-        memmove(batch->rows, batch->rows + input_rows, batch->row_count * sizeof *batch->rows);
-    for (uint32_t i = 0; i < batch->failure_count; i++)
-        batch->failures[i].row = new_indexes[batch->failures[i].row];
-    return 0;
+    myco__remove_leading_rows(batch, input_rows, new_indexes);
+    lua_createtable(L, (int)input_rows, 0);
+    for (uint32_t i = 0; i < input_rows; i++) {
+        lua_pushinteger(L, (lua_Integer)new_indexes[i] + 1);
+        lua_rawseti(L, -2, (lua_Integer)i + 1);
+    }
+    return 1;
 }

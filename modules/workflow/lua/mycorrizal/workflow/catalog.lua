@@ -33,6 +33,10 @@ local M <const> = {}
 ---@field ahead fun(options: table, context: table): any, string?, string? Called before the destinations are opened.
 --- open() receives the result as `context.ahead`, and the result is closed like a handle.
 ---@field tells_changes boolean? The source's records are database changes (CDC).
+---@field completes_updates boolean? An update has each value for which context.needs_value(field) is true, unless the
+--- row is gone from the source. Such an update has `_copying`.
+---@field replaces (fun(handle: any, part: string): "insert"|"copy"|nil)? Returns the operation whose records in the
+--- last batch may replace earlier rows, as updates do.
 ---@field check (fun(step: myco.workflow.step): string?, string?)? Returns an option that does not suit this step's
 --- input, and the reason.
 ---@field outbox string? On a daemon: the cluster's stream or septum to which this destination's buffer is forwarded.

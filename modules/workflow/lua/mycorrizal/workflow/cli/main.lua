@@ -2,6 +2,7 @@
 -- command, the file, and "name=value" for each option that was given. Each table argument is "table=NAME".
 
 local apply_config <const> = require "mycorrizal.node.apply_config"
+local change_warnings <const> = require "mycorrizal.workflow.definition.change_warnings"
 local definition_load <const> = require "mycorrizal.workflow.definition.load"
 local definition_plan <const> = require "mycorrizal.workflow.definition.plan"
 local json <const> = require "mycorrizal.json"
@@ -13,12 +14,15 @@ local EXIT_OK <const>, EXIT_INVALID <const> = 0, 2
 
 local function check_workflow(file, options)
   local definition, message = definition_load.read(file)
-  local problems = { { where = file, message = message } }
+  local problems, warnings = { { where = file, message = message } }, {}
   if definition then
     local plan <const>, plan_problems, steps = definition_plan.build(definition, options.connections)
-    problems = plan_problems or {}
+    problems, warnings = plan_problems or {}, plan and change_warnings.list(plan) or {}
     missing_native_modules.report_missing(definition, plan and plan.steps or steps or {}, problems)
     definition_load.sort_problems(problems)
+  end
+  for _, warning in ipairs(warnings) do
+    io.stderr:write(text.printable(("%s: warning: %s"):format(warning.where, warning.message)), "\n")
   end
   if options.json then
     io.stdout:write(json.encode(problems), "\n")
@@ -27,7 +31,7 @@ local function check_workflow(file, options)
       local location <const> = definition and problem.where or "mycorrizal"
       io.stderr:write(text.printable(("%s: %s"):format(location, problem.message)), "\n")
     end
-  else
+  elseif not warnings[1] then
     print(("%s: no problems found"):format(file))
   end
   return problems[1] and EXIT_INVALID or EXIT_OK

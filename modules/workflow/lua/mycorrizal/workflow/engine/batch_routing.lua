@@ -4,6 +4,7 @@
 
 local aggregating_step <const> = require "mycorrizal.workflow.engine.aggregating_step"
 local change_fields <const> = require "mycorrizal.workflow.engine.change_fields"
+local change_guards <const> = require "mycorrizal.workflow.engine.change_guards"
 local destination_writer <const> = require "mycorrizal.workflow.engine.destination_writer"
 local external_step <const> = require "mycorrizal.workflow.engine.external_step"
 local schema_flow <const> = require "mycorrizal.workflow.engine.schema_flow"
@@ -14,7 +15,7 @@ local M <const> = {}
 ---@class myco.workflow.node A node of the routing tree.
 ---@field steps any? The compiled steps.
 ---@field external myco.workflow.external_step? Set if the node is a single step that runs outside the record engine.
----@field changes myco.workflow.change_fields? Prepares change records for the first step.
+---@field changes myco.workflow.change_guards? Keeps change records correct around the first step.
 ---@field names string[] The names of the steps.
 ---@field edge myco.workflow.edge?
 ---@field next myco.workflow.node[]
@@ -29,7 +30,8 @@ end
 -- Returns the longest unbranched sequence of steps, starting at `step`, that the record engine can run together.
 local function collect_step_sequence(step)
   local step_sequence = { step }
-  while can_fuse_with_next_step(step) and not change_fields.is_needed(step.next[1]) do
+  while can_fuse_with_next_step(step) and not change_guards.needs_output(step)
+    and not change_guards.is_needed(step.next[1]) do
     step = step.next[1]
     step_sequence[#step_sequence + 1] = step
   end
@@ -41,7 +43,10 @@ local function compile_step_sequence(run, steps)
   if cached_steps then return cached_steps end
   if external_step.is_external(steps[1]) then
     local external_transform, name = external_step.new(run, steps[1]), steps[1].name
-    run.compiled[steps[1]] = { external = external_transform, steps = external_transform, names = { [0] = name, name } }
+    run.compiled[steps[1]] = {
+      external = external_transform, steps = external_transform, names = { [0] = name, name },
+      changes = change_guards.new(run, steps[1]),
+    }
     return run.compiled[steps[1]]
   end
   local step_specs, names = {}, {}
@@ -51,10 +56,7 @@ local function compile_step_sequence(run, steps)
   end
   local compiled_steps, message, code = run.engine:steps(step_specs)
   if not compiled_steps then return nil, message, code end
-  local changes
-  if change_fields.is_needed(steps[1]) then changes, message, code = change_fields.new(run.engine, steps[1]) end
-  if message then return nil, message, code end
-  run.compiled[steps[1]] = { steps = compiled_steps, names = names, changes = changes }
+  run.compiled[steps[1]] = { steps = compiled_steps, names = names, changes = change_guards.new(run, steps[1]) }
   return run.compiled[steps[1]]
 end
 
@@ -190,13 +192,17 @@ end
 function M.route_batch(node, batch, range, store_failures, known_count, sample_cursor)
   local ok, message, code = true, nil, nil
   if node.names[0] then batch:save_originals() end -- This is the source, from which a failed record is retried.
-  local lost_changes <const> = node.changes and node.changes:prepare(batch)
+  local sequels
+  if node.changes then sequels, message, code = node.changes:prepare(batch, range) end
+  if message then return nil, message, code end
   if node.steps then
     ok, message, code = run_steps(node, batch, range.samples, sample_cursor)
     if not ok then return nil, message, code end
     sample_cursor = message
   end
-  if lost_changes then ok, message, code = node.changes:verify(batch, lost_changes, range) end
+  if sequels then
+    ok, message, code = node.changes:finish(batch, range, sequels, node.external and node.external:new_rows())
+  end
   if not ok then return nil, message, code end
   local failures
   failures, known_count = unreported_failures(node, batch, known_count or 0)

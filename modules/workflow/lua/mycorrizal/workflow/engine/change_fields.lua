@@ -1,13 +1,14 @@
 -- Keeps change records (CDC) correct through transforms. A step that renames or converts a field does the same
 -- in `_old`, the row's previous key. A step that would make a destination miss a change stops the workflow instead.
 
-local aggregating_step <const> = require "mycorrizal.workflow.engine.aggregating_step"
 local json <const> = require "mycorrizal.json"
 local plan <const> = require "mycorrizal.workflow.definition.plan"
-local positions <const> = require "mycorrizal.connector.positions"
+local replica_paths <const> = require "mycorrizal.workflow.engine.replica_paths"
 local step_effects <const> = require "mycorrizal.workflow.engine.step_effects"
 
 local M <const> = {}
+
+local keys_after <const>, removes_operation <const> = replica_paths.keys_after, replica_paths.removes_operation
 
 local REMOVED <const> = "the step removes the field %s, without which the destination cannot apply this %s: retain "
   .. "the fields _op, _table, _old and _unchanged, or set changes = false on the destination"
@@ -21,36 +22,12 @@ local NOT_DERIVED <const> = "the update changes the row's key, and the function 
 ---@alias myco.workflow.change_check fun(operation: string|false|nil): string?
 
 ---@class myco.workflow.change_fields
----@field private step myco.workflow.step
----@field private effect myco.workflow.step_effect
----@field private keys table<string, true> The key fields of the destinations, by their names after the step.
----@field private needs_operation boolean A destination would store a delete without `_op` over the deleted row.
----@field private old_steps any? The compiled step that changes `_old`.
-local ChangeFields <const> = {}
-ChangeFields.__index = ChangeFields
-
--- Returns the key fields of a destination that applies changes. Without any, a SQL destination uses the primary key.
-local function destination_keys(step)
-  local options <const> = step.options
-  local key <const> = options.key or options.id_field or options.name or step.side.options.tables and {}
-  return type(key) == "string" and { key } or key
-end
-
--- Returns the key fields of the destinations that apply the changes that `step` emits, or nil if there is none.
-local function keys_after(step, keys)
-  for _, successor in ipairs(step.next) do
-    if successor.role == "transform" and not aggregating_step.is_aggregating(successor) then
-      keys = keys_after(successor, keys)
-      for old_name, new_name in pairs(keys and successor.kind == "rename" and successor.options.fields or {}) do
-        keys[old_name] = keys[old_name] or keys[new_name]
-      end
-    elseif successor.role == "destination" and successor.options.changes and destination_keys(successor) then
-      keys = keys or {}
-      for _, key in ipairs(destination_keys(successor)) do keys[key] = true end
-    end
-  end
-  return keys
-end
+---@field step myco.workflow.step
+---@field effect myco.workflow.step_effect
+---@field keys table<string, true> The key fields of the destinations, by their names after the step.
+---@field needs_operation boolean
+---@field old_step table|function|nil The step that changes `_old`.
+---@field old_steps any? Its compiled form.
 
 -- Returns whether a step's option, which may be a Lua function, contains the name `_op`.
 local function mentions_operation(value)
@@ -73,22 +50,13 @@ local function is_operation_saved(step)
   return false
 end
 
-local function removes_operation(effect)
-  return effect.kept and not effect.kept._op or effect.removed and effect.removed._op
-end
-
--- Returns whether the records that reach a step can still have the field `_op`.
-local function may_receive_operation(step)
-  for _, earlier in ipairs(step.after) do
-    if earlier.role ~= "transform" then return true end
-    if not removes_operation(step_effects.of(earlier)) and may_receive_operation(earlier) then return true end
-  end
-  return false
-end
+-- Returns whether a destination would store a delete without `_op` over the deleted row.
+local function needs_operation(step) return replica_paths.overwrites_rows(step) and not is_operation_saved(step) end
 
 local function renaming_function(new_names)
   return function(change)
-    local old <const>, values <const> = change._old, {}
+    local old <const>, unchanged <const>, values <const> = change._old, change._unchanged, {}
+    for i, name in ipairs(type(unchanged) == "table" and unchanged or {}) do unchanged[i] = new_names[name] or name end
     if type(old) ~= "table" and type(old) ~= "userdata" then return end
     for name, new_name in pairs(new_names) do values[new_name], old[name] = old[name], nil end
     for name, value in pairs(values) do old[name] = value end
@@ -188,81 +156,60 @@ local function find_key_updates(self, batch, olds)
   return checks
 end
 
---- Prepares a batch that is about to enter the step.
----@param batch myco.record.batch
----@return table<integer, myco.workflow.change_check>? checks By row.
-function ChangeFields:prepare(batch)
-  if not next(batch:keyed { "_op" }) then return nil end
+-- Prepares a batch that is about to enter the step. Returns the checks for afterwards, by row.
+---@return table<integer, myco.workflow.change_check>?
+local function prepare(self, batch, engine)
   local olds <const> = batch:keyed { "_old" }
   if self.step.fn then return next(olds) and find_key_updates(self, batch, olds) end
   if self.effect.kept or self.effect.removed then return find_lost_changes(self, batch, olds) end
-  if next(olds) and self.old_steps then
+  if self.old_step and (next(olds) or self.effect.renamed and next(batch:keyed { "_unchanged" })) then
+    self.old_steps = self.old_steps or assert(engine:steps { self.old_step })
     self.old_steps:run(batch)
   elseif next(olds) and self.effect.assigned then
     return find_derived_key_changes(self, batch)
   end
 end
 
---- Runs the checks from prepare() after the steps, and fails at the first change that a destination would miss.
----@param batch myco.record.batch
----@param checks table<integer, myco.workflow.change_check>
----@param at { part: string, place: string? }
----@return true?
----@return string? message
----@return string? code
-function ChangeFields:verify(batch, checks, at)
-  if not next(checks) then return true end
-  local operations <const>, rows <const> = batch:column "_op", {}
-  for row in pairs(checks) do rows[#rows + 1] = row end
-  table.sort(rows)
-  for _, row in ipairs(rows) do
-    local reason <const> = checks[row](operations[row])
-    if reason then
-      return nil, ("%s: %s: %s"):format(self.step.name, positions.locate(batch, at, row), reason), "EINVAL"
-    end
-  end
-  return true
-end
-
 --- Returns a transform as the record engine takes it. Before a destination that applies changes, a filter passes the
---- deletes and truncates that lack its columns.
+--- deletes and truncates that lack its columns, and `keep` retains `_copying` with `_op`.
 ---@param step myco.workflow.step
 ---@return table|function
 function M.to_engine_step(step)
   local spec <const> = plan.to_engine_step(step)
   if step.kind == "filter" and keys_after(step) then spec.changes = true end
+  if step.kind == "keep" and keys_after(step) and not removes_operation(step_effects.of(step)) then
+    spec.fields = { "_copying", table.unpack(spec.fields) }
+  end
   return spec
 end
 
---- Returns whether batches must be prepared before a transform. A hidden value must not stay readable in `_old`, so
---- that applies to `hash` and `mask` with any destination.
+--- Returns whether a step removes `_op` from deletes that a destination must apply.
 ---@param step myco.workflow.step
----@return boolean
-function M.is_needed(step)
-  local effect <const> = step_effects.of(step) or {}
+---@return boolean?
+function M.loses_deletes(step) return removes_operation(step_effects.of(step)) and needs_operation(step) end
+
+--- Returns the guard of a transform, or nil if it needs none. A hidden value must not stay readable in `_old`, so
+--- `hash` and `mask` have one with any destination.
+---@param step myco.workflow.step
+---@return myco.workflow.change_guard?
+function M.guard(step)
+  local effect <const> = step_effects.of(step)
   local is_relevant <const> = effect.kept or removes_operation(effect) or effect.renamed
     or effect.converted or effect.edits_text or step.kind == "format" or step.kind == "compute"
-    or step.fn and may_receive_operation(step)
-  return effect.obscures or is_relevant and keys_after(step) ~= nil or false
-end
-
----@param engine myco.record.engine
----@param step myco.workflow.step A step for which is_needed() is true.
----@return myco.workflow.change_fields?
----@return string? message
----@return string? code
-function M.new(engine, step)
-  local effect <const> = assert(step_effects.of(step))
-  local old_step <const>, old_steps, message, code = step_for_old(step, effect), nil, nil, nil
-  if old_step then old_steps, message, code = engine:steps { old_step } end
-  if old_step and not old_steps then return nil, message, code end
-  local keys <const> = keys_after(step) or {}
-  -- Records without `_op` are appended if the destination has no key, or if its key includes the time of the change.
-  local needs_operation <const> = next(keys) ~= nil and not keys._time and not is_operation_saved(step)
-  local self <const> = setmetatable({
-    step = step, effect = effect, keys = keys, needs_operation = needs_operation, old_steps = old_steps,
-  }, ChangeFields)
-  return self
+    or step.fn and replica_paths.may_receive_operation(step)
+  if not (effect.obscures or is_relevant and keys_after(step)) then return nil end
+  local self <const> = {
+    step = step, effect = effect, keys = keys_after(step) or {}, needs_operation = needs_operation(step),
+    old_step = step_for_old(step, effect),
+  }
+  return function(batch, pass)
+    local checks <const> = prepare(self, batch, pass.engine)
+    return checks and next(checks) and function()
+      local operations <const>, problems <const> = batch:column "_op", {}
+      for row, check in pairs(checks) do problems[row] = check(operations[row]) end
+      return problems
+    end
+  end
 end
 
 return M

@@ -3,6 +3,8 @@
 local aggregating_step <const> = require "mycorrizal.workflow.engine.aggregating_step"
 local directory <const> = require "mycorrizal.io.directory"
 local name_on_disk <const> = require "mycorrizal.io.name_on_disk"
+local replica_paths <const> = require "mycorrizal.workflow.engine.replica_paths"
+local unchanged_columns <const> = require "mycorrizal.workflow.engine.unchanged_columns"
 
 local M <const> = {}
 
@@ -80,6 +82,8 @@ function M.new(run, step, overrides)
     lag = function() return run:lag() end, -- the unread input of all sources
     backlog = step.origin and function() return aggregating_step.backlog(run, step) end,
     is_input_failing = step.origin and function() return aggregating_step.is_input_failing(run, step) end,
+    needs_value = function(field) return unchanged_columns.is_needed(step, field) end,
+    selects_rows = function() return replica_paths.any_transform_from(step, unchanged_columns.selects_rows) end,
     is_running = function() return run.status == "running" end,
     log = function(level, message) options.log(level, ("%s: %s"):format(step.name, message)) end,
   }

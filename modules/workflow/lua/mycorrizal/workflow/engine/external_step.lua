@@ -3,6 +3,7 @@
 --
 --     open(options, context)   returns a handle, as a connector's open() does
 --     pass(handle, batch)      returns true; after nil, message, code, the same batch is retried
+--     new_rows(handle)         optional: if the last pass() renumbered the rows, the new number of each
 --     finish(handle)           optional last check before close(); nil, message, code fails the run
 --     close(handle)
 
@@ -63,6 +64,12 @@ function ExternalStep:transform_batch(batch)
   totals.received, totals.sent = totals.received + count, totals.sent + batch:count()
   totals.failed = totals.failed + #batch:failures() - failed_before
   return true
+end
+
+--- Returns the new number of each row of the last batch, or nil if the transform does not renumber rows.
+---@return table<integer, integer>?
+function ExternalStep:new_rows()
+  return self.handle and self.step.transform.new_rows and self.step.transform.new_rows(self.handle)
 end
 
 --- Returns the counters in the same format as the record engine's steps:counts().

@@ -84,6 +84,7 @@ local function process_batch(run, source, batch, partition, to)
   range.copy_states, range.pauses = side.copy_states and side.copy_states(source.handle), source.context.pauses
   if range.pauses then range.copy_states = range.pauses:add_to_copy_states(range.copy_states) end
   range.splits_transaction = side.splits_transaction and side.splits_transaction(source.handle)
+  range.replaces = side.replaces and side.replaces(source.handle, partition)
   local sampling_cursor = run.options.tap and run.options.tap:begin_sampling(range, name, batch)
   local ok, message, code = batch_routing.route_batch(source.route, batch, range, function(failures)
     return store_failures(run, source, range, failures)

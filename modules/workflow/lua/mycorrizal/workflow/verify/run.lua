@@ -9,6 +9,7 @@ local record <const> = require "mycorrizal.record"
 local table_comparison <const> = require "mycorrizal.workflow.verify.table_comparison"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
+local transformed_table <const> = require "mycorrizal.workflow.verify.transformed_table"
 
 local M <const> = {}
 
@@ -34,20 +35,31 @@ local POLL_DELAY_INITIAL_MS <const>, POLL_MAX_MS <const> = 10, 250
 ---@field memory integer? See table_comparison.lua.
 ---@field report fun(result: myco.verify.outcome)
 
---- Returns the reason why a destination cannot be compared with the source, or nil if it can.
+-- Returns the transforms between a source and a destination, or the reason why the two cannot be compared.
+local function find_transforms(source_step, step)
+  if not databases.is_database(step) then return nil, "only postgres, mysql and sqlite destinations can be compared" end
+  if not step.options.changes then return nil, "with changes = false, the destination stores a log of changes" end
+  local transforms <const> = {}
+  while step.after[1] ~= source_step or step.after[2] do
+    local input <const> = step.after[1] == source_step and step.after[2] or step.after[1]
+    if step.after[2] or input.role ~= "transform" then
+      return nil, ("the destination also receives the rows of %s"):format(input.name)
+    end
+    local reason <const> = transformed_table.reason_not_repeatable(input)
+    if reason then return nil, reason end
+    step = input
+    table.insert(transforms, 1, input)
+  end
+  return transforms
+end
+
+--- Returns the reason why a destination's tables are not plain copies of the source's, or nil if they are.
 ---@param source_step myco.workflow.step
 ---@param step myco.workflow.step
 ---@return string?
 function M.reason_not_comparable(source_step, step)
-  if not databases.is_database(step) then return "only postgres, mysql and sqlite destinations can be compared" end
-  if not step.options.changes then return "with changes = false, the destination stores a log of changes" end
-  for _, input in ipairs(step.after) do
-    if input.role == "transform" then
-      return ("the step %s can change or omit rows, and verify does not apply steps"):format(input.name)
-    elseif input ~= source_step then
-      return ("the destination also receives the rows of %s"):format(input.name)
-    end
-  end
+  local transforms <const>, reason = find_transforms(source_step, step)
+  return reason or transforms and transforms[1] and ("the step %s can change or omit rows"):format(transforms[1].name)
 end
 
 local function wait_for_catch_up(source, destination, timeout_ms, on_poll)
@@ -75,11 +87,48 @@ local function map_targets_to_sources(source, destination)
     if target_table then
       local from_clause <const> = destination.reader.from(target_table)
       sources_by_target[from_clause] = sources_by_target[from_clause] or {}
-      table.insert(sources_by_target[from_clause], source_table.name)
+      table.insert(sources_by_target[from_clause], source_table)
     end
   end
   return sources_by_target
 end
+
+-- Returns a source table and its reader, as they are after the transforms.
+local function open_source_table(endpoints, source_table, omitted)
+  local source <const>, engine <const> = endpoints.source, record.engine()
+  local reader <const>, message = source.reader.open(source.session, engine:batch(BATCH_BYTES_MAX), source_table)
+  failure.check(reader, message or "its columns changed during the comparison")
+  if not endpoints.transforms[1] then return source_table, reader end
+  return transformed_table.open(engine, endpoints.transforms, source_table, reader, omitted)
+end
+
+-- Returns those of the tables whose rows the transforms do not all drop.
+local function tables_that_arrive(endpoints, tables)
+  local arriving <const> = {}
+  for _, source_table in ipairs(tables) do
+    if not endpoints.transforms[1] or select(2, open_source_table(endpoints, source_table)):has_rows() then
+      arriving[#arriving + 1] = source_table
+    end
+  end
+  return arriving
+end
+
+-- Returns the expected table, its reader, and the results of opening the destination's reader. A destination creates
+-- the column for a step's result only at its first value, so a missing column equals one that is always null.
+local function open_readers(endpoints, source_table, from_clause, omitted)
+  local destination <const> = endpoints.destination
+  local expected_table <const>, reader <const> = open_source_table(endpoints, source_table, omitted)
+  local destination_reader <const>, message, missing_columns = destination.reader.open(destination.session,
+    record.engine():batch(BATCH_BYTES_MAX), { from = from_clause, columns = expected_table.columns })
+  local always_null <const> = {}
+  for _, name in ipairs(endpoints.transforms[1] and not omitted and missing_columns or {}) do
+    always_null[name] = not reader:has_rows(name) or nil
+  end
+  if next(always_null) then return open_readers(endpoints, source_table, from_clause, always_null) end
+  return expected_table, reader, destination_reader, message, missing_columns
+end
+
+local function no_rows() return { status = "equal", rows = 0, missing = 0, extra = 0, changed = 0, changing = 0 } end
 
 local function compare_table(endpoints, source_table, options)
   local source <const>, destination <const> = endpoints.source, endpoints.destination
@@ -91,24 +140,23 @@ local function compare_table(endpoints, source_table, options)
   local COPYING_RESULT <const> = { status = "unknown", message = "its copy has not finished" }
   if is_copying() then return COPYING_RESULT end
   local target_table <const> = failure.check(destination:find_target(source_table.name))
+  if not target_table and not tables_that_arrive(endpoints, { source_table })[1] then return no_rows() end
   if not target_table then return { status = "different", message = "the table is missing in the destination" } end
   local from_clause <const> = destination.reader.from(target_table)
-  local source_names <const> = endpoints.sources[from_clause] or {}
-  if source_names[2] then
-    failure.check(nil, ("%s and %s are written to the same table"):format(source_names[1], source_names[2]))
+  local merged <const> = endpoints.sources[from_clause] or {}
+  local arriving <const> = merged[2] and tables_that_arrive(endpoints, merged) or {}
+  if arriving[2] then
+    failure.check(nil, ("%s and %s are written to the same table"):format(arriving[1].name, arriving[2].name))
   end
-  local engine <const> = record.engine()
-  local reader, message = source.reader.open(source.session, engine:batch(BATCH_BYTES_MAX), source_table)
-  failure.check(reader, message or "its columns changed during the comparison")
-  local destination_reader, missing_columns
-  destination_reader, message, missing_columns = destination.reader.open(destination.session,
-    engine:batch(BATCH_BYTES_MAX), { from = from_clause, columns = source_table.columns })
+  if arriving[1] and arriving[1].name ~= source_table.name then return no_rows() end
+  local expected_table <const>, reader <const>, destination_reader, message, missing_columns =
+    open_readers(endpoints, source_table, from_clause)
   if missing_columns then
     return {
       status = "different", message = "the destination lacks the columns " .. table.concat(missing_columns, ", "),
     }
   end
-  local result <const> = table_comparison.compare(source_table, reader, failure.check(destination_reader, message), {
+  local result <const> = table_comparison.compare(expected_table, reader, failure.check(destination_reader, message), {
     memory = options.memory, casts = destination.step.options.casts, nul = destination.step.options.nul,
     catch_up = not options.is_stopped
       and function(on_poll) wait_for_catch_up(source, destination, options.timeout_ms, on_poll) end or nil,
@@ -142,11 +190,11 @@ local function has_gap(source, destination)
 end
 
 local function compare_destination(plan, source, step, tables, options)
-  local skip_reason = M.reason_not_comparable(source.step, step)
+  local transforms, skip_reason = find_transforms(source.step, step)
   local opened_destination
   if not skip_reason then opened_destination, skip_reason = databases.open_destination(plan, step) end
   local destination <close> = opened_destination
-  local endpoints <const> = { source = source, destination = destination }
+  local endpoints <const> = { source = source, destination = destination, transforms = transforms }
   if destination then endpoints.sources = map_targets_to_sources(source, destination) end
   for _, source_table in ipairs(tables) do
     local result, message = nil, skip_reason

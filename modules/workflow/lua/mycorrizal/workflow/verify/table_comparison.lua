@@ -31,7 +31,7 @@ local LOOKUP_KEY_KINDS <const> = { number = true, text = true, padded = true, uu
 --- What open() in a connector's verify_reader.lua returns.
 ---@class myco.verify.reader
 ---@field batch any Receives the rows. Their first fields are the wanted columns, in order.
----@field kinds string[] The kind of each column: a key of HASH_KINDS or LOOKUP_KINDS, or "other".
+---@field kinds string[] The kind of each column: a key of HASH_KINDS or LOOKUP_KINDS, "computed" or "other".
 ---@field names string[] The quoted name of each column.
 ---@field scan fun(self: any): (fun(): integer|false|nil, any) The function reads the next chunk and returns its number
 --- of rows. It returns false after the last chunk, and nil and a message after an error.
@@ -86,6 +86,11 @@ local function scan_tables(pair)
 end
 
 local function hash_kind_of(source_kind, destination_kind, has_casts)
+  -- A step's result has the type of its column. A column of SQLite has none, and stores a boolean as a number.
+  if source_kind == "computed" then
+    return destination_kind == "other" and "number" or destination_kind == "float32" and "float32"
+      or HASH_KINDS[destination_kind] or "text"
+  end
   -- A float column that became text in the destination still holds old float32 values, so compare it as float32.
   local holds_float32 <const> = destination_kind == "float32" or destination_kind == "text"
   if source_kind == "float32" and holds_float32 then return "float32" end

@@ -1,6 +1,6 @@
--- Completes updates that change a row's key while its table is being copied. The row can move into the range of keys
--- that the copy has already passed, and the update does not contain the row's unchanged large (TOASTed) values. The
--- source reads these values from the table. If they have changed since, a later change corrects them.
+-- Completes updates that omit their unchanged large (TOASTed) values, by reading these from the table. If they have
+-- changed since, a later change corrects them. This is necessary if a step of the workflow needs such a value, and if a
+-- row's key changes during the table's copy, because the row can move into the range that the copy has already passed.
 
 local errors <const> = require "connectors.postgres.errors"
 local publication <const> = require "connectors.postgres-changes.publication"
@@ -11,11 +11,13 @@ local M <const> = {}
 
 local COMMIT_VISIBILITY_ATTEMPTS_MAX <const> = 50
 
----@class connectors.changes.move
+---@class connectors.changes.partial_update
 ---@field oid integer
 ---@field transaction integer
 ---@field key table<string, string> The new key, by column name.
 ---@field missing string[] The columns that the update lacks.
+---@field changes_key boolean
+---@field is_needed boolean A step needs the values.
 
 -- Waits until a transaction from the replication stream is visible to queries, which is when it releases its lock.
 local function wait_until_commit_visible(handle, transaction)
@@ -30,8 +32,8 @@ local function wait_until_commit_visible(handle, transaction)
     end
     task.sleep("20ms")
   end
-  return nil, ("the copy is waiting for transaction %d, which may be waiting for a standby server"):format(transaction),
-    "EBUSY"
+  return nil, ("the source is waiting for transaction %d, which may be waiting for a standby server")
+    :format(transaction), "EBUSY"
 end
 
 -- Returns the query for the values that an update omitted, or nil if the table's key changed, which forces a new copy.
@@ -56,33 +58,47 @@ local function read_row(session, relation, key_update)
   return nil, tables.explain_read_error(err)
 end
 
---- Adds an update that changed a row's key to the batch, after reading the values that it lacks from the table.
+-- Like read_row(), but reads the table's definition again if it has changed. A dropped table has no rows.
+local function read_current_row(handle, relation, update)
+  local row, message, code = nil, nil, "ENOTFOUND"
+  if relation then row, message, code = read_row(handle.control, relation, update) end
+  if code ~= "ENOTFOUND" then return row, message, code end
+  relation, message, code = publication.find_table(handle.control, handle.options, handle.state, update.oid)
+  if relation then return read_row(handle.control, relation, update) end
+  if code == "ENOTFOUND" then return false end
+  return nil, message, code
+end
+
+-- Returns the unfinished copy of a table if it has begun.
+local function find_begun_copy(handle, oid)
+  for _, copy in ipairs(handle.copies) do
+    if copy.table.oid == oid and (copy.position.key or copy.stops[1] or handle.pending_copy == copy) then
+      return copy
+    end
+  end
+end
+
+--- Adds an update to the batch, after reading the values that it lacks from the table.
 ---@param handle connectors.changes.handle
----@param move connectors.changes.move
+---@param update connectors.changes.partial_update
 ---@return true?
 ---@return string? message
 ---@return string? code
-function M.complete_update(handle, move)
-  local table_copy = handle.copies[1]
-  for _, candidate in ipairs(handle.copies) do
-    if candidate.table.oid == move.oid then table_copy = candidate end
-  end
-  local has_copy_begun = table_copy and table_copy.table.oid == move.oid
-    and (table_copy.position.key or table_copy.stops[1] or handle.pending_copy == table_copy)
-  if not has_copy_begun then return handle.decoder:complete(handle.batch) end
-  local ok, message, code = wait_until_commit_visible(handle, move.transaction)
+function M.complete_update(handle, update)
+  local table_copy <const> = update.changes_key and find_begun_copy(handle, update.oid)
+  if not table_copy and not update.is_needed then return handle.decoder:complete(handle.batch) end
+  local ok, message, code = wait_until_commit_visible(handle, update.transaction)
   if not ok then return nil, message, code end
-  local row
-  row, message, code = read_row(handle.control, table_copy.table, move)
-  if code == "ENOTFOUND" then
-    local relation, reason, err_code = publication.find_table(handle.control, handle.options, handle.state, move.oid)
-    if not relation then return nil, reason, err_code end
-    row, message, code = read_row(handle.control, relation, move)
+  local relation = table_copy and table_copy.table
+  for _, candidate in ipairs(relation and {} or handle.tables) do
+    if candidate.oid == update.oid then relation = candidate end
   end
+  local row
+  row, message, code = read_current_row(handle, relation, update)
   if row == nil then return nil, message, code end
   -- If the row is gone or has a newer change, the copy must not end before the stream has delivered that change.
-  if not row or row[1] ~= tostring(move.transaction) then table_copy.must_continue = true end
-  return handle.decoder:complete(handle.batch, row and table.move(row, 2, #move.missing + 1, 1, {}) or nil)
+  if table_copy and (not row or row[1] ~= tostring(update.transaction)) then table_copy.must_continue = true end
+  return handle.decoder:complete(handle.batch, row and table.move(row, 2, #update.missing + 1, 1, {}) or nil)
 end
 
 return M

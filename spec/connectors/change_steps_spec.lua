@@ -1,0 +1,153 @@
+-- What steps do to change records from a source that has no descriptions, and cannot read omitted values.
+
+local helper <const> = require "spec.support.helper"
+local workflow <const> = require "spec.support.workflow_once"
+
+local INSERTS <const> = [[
+{"_op":"insert","id":1,"status":"open","body":"one"}
+{"_op":"insert","id":2,"status":"open","body":"two"}
+]]
+local DELETE <const> = '{"_op":"delete","id":1}\n'
+local LEAVE <const> = '{"_op":"update","id":1,"status":"paid","body":"one"}\n'
+local PARTIAL <const> = '{"_op":"update","id":1,"status":"open","_unchanged":["body"]}\n'
+local REPLICA <const> = '{ "sqlite", path = "copy.db", table = "t", key = "id", create = true }'
+local LUA_FILTER <const> = 'function(row) if row.status ~= "open" then return false end end'
+
+describe("a step before a replica", function()
+  local folder
+  before_each(function() folder = helper.new_folder() end)
+  after_each(function() helper.remove(folder) end)
+
+  local function ask(sql) return helper.run_program { "sqlite3", folder .. "/copy.db", sql }.out end
+
+  -- Delivers the inserts, and then the changes. Returns the result of the second run.
+  local function run(steps, changes, destination)
+    steps = ('{ "file", path = "in.jsonl" }, %s, %s'):format(steps, destination or REPLICA)
+    helper.write(folder .. "/in.jsonl", INSERTS)
+    workflow.succeed(folder, steps)
+    local input <close> = assert(io.open(folder .. "/in.jsonl", "ab"))
+    assert(input:write(changes):flush())
+    return workflow.run(folder, steps)
+  end
+
+  local function python(code)
+    helper.write(folder .. "/step.py", ("import mycorrizal_exec\nmycorrizal_exec.run(lambda row: %s)\n"):format(code))
+    return '{ "exec", command = { "python3", "step.py" } }'
+  end
+
+  for _, steps in ipairs {
+    [[{ "filter", where = "status == 'open'" }]], [[{ "filter", where = "_op == 'delete' or `status` == 'open'" }]],
+    [[{ "route", routes = { "open: status == 'open'" } }, { "filter", where = "route == 'open'" }]],
+    [[{ "filter", where = "status != 'paid'" }, { "filter", where = "status == 'open'" }]],
+    [[function(row) row.is_open = row.status == "open" end, { "filter", where = "is_open" }]],
+    [[{ "enrich", by = "status", from = { "file", path = "statuses.csv" }, otherwise = "drop" }]],
+  } do
+    for name, change in pairs {
+      deleted = DELETE, ["no longer selected"] = LEAVE,
+      ["moved away"] = '{"_op":"update","id":2000,"_old":{"id":1},"status":"paid","body":"one"}\n',
+    } do
+      it(("removes a row that is %s, after %s"):format(name, steps), function()
+        helper.write(folder .. "/statuses.csv", "status,label\nopen,Open\n")
+        local result <const> = run(steps, change)
+        assert.equal(0, result.status, result.err)
+        assert.equal("2\n", ask "select id from t")
+      end)
+    end
+  end
+
+  for _, where in ipairs { "_op != 'update'", "_op != 'update' or status == 'open'" } do
+    it("only omits an update with " .. where, function()
+      assert.equal(0, run(('{ "filter", where = %q }'):format(where), LEAVE).status)
+      assert.equal("1|open\n2|open\n", ask "select id, status from t")
+    end)
+  end
+
+  it("adds no delete to a table to which records are appended", function()
+    assert.equal(0, run([[{ "filter", where = "status == 'open'" }, { "keep", fields = { "id" } }]], LEAVE,
+      '{ "sqlite", path = "copy.db", table = "t", create = true }').status)
+    assert.equal("1\n2\n", ask "select id from t")
+  end)
+
+  for _, step in ipairs {
+    '{ "compute", fields = { size = "length(body)" } }', '{ "format", fields = { text = "{id}: {body}" } }',
+    '{ "filter", where = "body != null" }', '{ "route", routes = { "long: length(body) > 2" } }',
+    '{ "sample", one_in = 1, by = "body" }', '{ "parse", field = "body", as = "logfmt", keep = true, into = "x" }',
+    'function(row) row.size = #(row.body or "") end',
+    '{ "apply", reads = { "body" }, writes = { "size" }, call = function(body) return #(body or "") end }',
+    '{ "rename", fields = { body = "text" } }, { "compute", fields = { size = "length(text)" } }',
+  } do
+    it("stops instead of reading an unchanged column as null in " .. step, function()
+      local result <const> = run(step, PARTIAL)
+      assert.equal(1, result.status)
+      assert.matches("in.jsonl:3: the update omits the unchanged column .*replica identity full", result.err)
+    end)
+  end
+
+  it("passes an unchanged column that it does not read, also under a new name and key", function()
+    local result <const> = run([[{ "filter", where = "status != 'body'" }, function(row) row.n = 1 end,
+      { "rename", fields = { body = "text" } }]], (PARTIAL:gsub('"id":1', '"id":3,"_old":{"id":1}')))
+    assert.equal(0, result.status, result.err)
+    assert.equal("2|two\n3|one\n", ask "select id, text from t order by id")
+  end)
+
+  it("warns once when a function drops deletes or updates, unless it names the operation", function()
+    local result <const> = run(LUA_FILTER, DELETE .. DELETE .. LEAVE)
+    assert.equal(0, result.status)
+    assert.equal(1, select(2, result.err:gsub("function: the step drops a delete", "")), result.err)
+    assert.matches("function: the step drops an update", result.err)
+  end)
+
+  it("drops deletes silently if a function means to", function()
+    local result <const> = run('function(row) if row._op == "delete" then return false end end', DELETE)
+    assert.not_matches("drops a", result.err)
+    assert.equal("1\n2\n", ask "select id from t")
+  end)
+
+  for name, step in pairs {
+    ["a new dict"] = function() return python '{"id": row["id"], "status": row.get("status")}' end,
+    ["several new dicts"] = function() return python '[row, row] if row["id"] == 2 else [{"id": row["id"]}]' end,
+    ["the method keep"] = function() return 'function(row) row:keep("id", "status") end' end,
+  } do
+    it("stops instead of storing a delete as a row after " .. name, function()
+      local result <const> = run(step(), '{"_op":"delete","id":2}\n' .. DELETE)
+      assert.equal(1, result.status)
+      assert.matches("lacks the field _op, without which the destination cannot apply this delete", result.err)
+      assert.equal("open\n", ask "select status from t where id = 2")
+    end)
+  end
+
+  it("applies a delete that a program returns with its fields", function()
+    assert.equal(0, run(python '{**row, "size": 1}', DELETE).status)
+    assert.equal("2\n", ask "select id from t")
+  end)
+
+  describe("in workflow check", function()
+    local function check(steps, destination)
+      return helper.run { "workflow", "check", helper.write(folder .. "/flow.lua", ([[return {
+        { "sqlite-changes", path = "shop.db", tables = { "t" }, triggers = true },
+        %s, %s }]]):format(steps, destination or REPLICA)) }
+    end
+
+    for step, warning in pairs {
+      [LUA_FILTER] = "drops a delete", ["function(row) row.mail = row.mail:lower() end"] = "fails on a delete",
+      ['{ "deduplicate", by = { "id" } }'] = "as duplicates", ['{ "sample", one_in = 2 }'] = "Set `by`",
+      ['{ "split", field = "tags" }'] = "earlier list", ['{ "keep", fields = { "id" } }'] = "removes the field _op",
+      ['{ "route", into = "_table", routes = { "a: n > 1" } }'] = "chooses `_table` by a column",
+    } do
+      it("is named: " .. step, function()
+        local result <const> = check(step)
+        assert.equal(0, result.status)
+        assert.matches("flow.lua:3: warning: .*" .. warning, result.err)
+        assert.equal("", check(step, '{ "stdout" }').err)
+      end)
+    end
+
+    it("is not named if it is safe", function()
+      local result <const> = check [[{ "filter", where = "n > 1" }, { "sample", one_in = 2, by = "id" },
+        { "format", fields = { _table = "old_{_table}" } }, function(row) row.n = row.id + 1 end,
+        function(row) if row._op == "delete" then return false end end]]
+      assert.equal("", result.err)
+      assert.matches("no problems found", result.out)
+    end)
+  end)
+end)

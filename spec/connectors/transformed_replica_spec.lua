@@ -1,0 +1,175 @@
+-- A replica behind random steps must equal the same query on its source, in every database. Half of the
+-- replicas have a step that fails until the last round. REPLICA_SEEDS=1-50 selects other seeds.
+
+local created_tables <const> = require "spec.support.created_tables"
+local helper <const> = require "spec.support.helper"
+local mysql <const> = require "spec.support.mysql"
+local postgres <const> = require "spec.support.postgres"
+local random_replica <const> = require "spec.support.random_replica"
+local retry_failed_records <const> = require "mycorrizal.workflow.failures.retry_failed_records"
+local state_store <const> = require "mycorrizal.workflow.engine.state_store"
+local workflow <const> = require "spec.support.workflow_once"
+
+local FIRST_SEED <const>, LAST_SEED <const> = (os.getenv "REPLICA_SEEDS" or "1-1"):match "^(%d+)%-(%d+)$"
+local ENGINES <const> = { "postgres", "mysql", "sqlite" }
+local BRANCHES <const>, ROUNDS <const>, CHANGES_PER_ROUND <const> = 6, 4, 25
+
+describe("a replica behind steps", function()
+  local why_not <const> = postgres.why_not() or mysql.why_not_engine "mariadb"
+  if why_not then return pending(why_not) end
+  local postgres_server, mysql_server, from, to
+  setup(function() postgres_server, mysql_server = postgres.start_logical(), mysql.start_with_binlog "mariadb" end)
+  teardown(function()
+    postgres_server:stop()
+    mysql_server:stop()
+  end)
+  before_each(function()
+    from, to = created_tables.new(postgres_server, mysql_server), created_tables.new(postgres_server, mysql_server)
+  end)
+  after_each(function()
+    postgres_server:drop_slots()
+    from:remove()
+    to:remove()
+  end)
+
+  local function address(databases, engine)
+    if engine == "sqlite" then return ("path = %q"):format(databases.folder .. "/copy.db") end
+    return ("url = %q"):format(databases[engine].url)
+  end
+
+  local function source_step(engine, tables)
+    return ("{ '%s-changes', name = 'source', %s, tables = { %s }, %s }"):format(
+      engine, address(from, engine), tables or "'items'", engine == "sqlite" and "triggers = true" or "")
+  end
+
+  local function verify(...) return helper.run { "workflow", "verify", to.folder .. "/flow.lua", ... } end
+
+  -- Returns a workflow's branches, each with its own steps and its own table in one of the databases.
+  local function new_branches(engine, has_key)
+    local branches <const> = {}
+    for i = 1, BRANCHES do
+      local name <const>, target <const>, can_fail <const> = "replica" .. i, ENGINES[i % 3 + 1], i % 2 == 0
+      local query <const> = random_replica.query(engine, can_fail)
+      to[target]:ask(random_replica.create_replica(query, name, has_key))
+      branches[i] = {
+        query = query, name = name, target = target, can_fail = can_fail,
+        steps = ("{ 'drop', fields = { 'none' }, after = 'source' }, %s,\n  { %q, name = %q, table = %q, %s }"):format(
+          table.concat(query.steps, ", "), target, name, name, address(to, target)),
+      }
+    end
+    return branches
+  end
+
+  local function assert_equal_rows(engine, branch)
+    local source_sql <const>, replica_sql <const> = random_replica.selects(branch.query, branch.name)
+    local function shorten(rows) return (rows:gsub("\t", "|"):gsub("(%a%a%a%a%a%a%a%a)(%a+)", function(head, rest)
+      return ("%s+%d"):format(head, #rest)
+    end)) end
+    local expected <const>, actual <const> = from[engine]:ask(source_sql), to[branch.target]:ask(replica_sql)
+    assert.equal(shorten(expected), shorten(actual), branch.steps)
+    assert.is_true(expected:gsub("\t", "|") == actual:gsub("\t", "|"), branch.steps)
+  end
+
+  -- Does what `pulse failed retry --all` does. Returns the number of failed records.
+  local function retry_all()
+    local node <const> = helper.open_node(to.folder, { name = "workflow", data = to.folder .. "/flow.myco" })
+    local _ <close> = setmetatable({}, { __close = function() node:close() end })
+    local store <const>, keys <const> = assert(state_store.open(node)), {}
+    for key in store.failed:scan "flow/" do keys[#keys + 1] = key end
+    if keys[1] then assert(retry_failed_records.request_replay(store, keys)) end
+    return #keys
+  end
+
+  local function run_seed(engine, seed, has_key)
+    math.randomseed(seed, #engine + (has_key and 0 or 100))
+    local ids <const>, steps <const> = {}, { source_step(engine) }
+    from[engine]:ask(has_key and random_replica.TABLE or (random_replica.TABLE:gsub(" primary key", "")))
+    if engine == "postgres" and not has_key then from.postgres:ask "alter table items replica identity full" end
+    local branches <const> = new_branches(engine, has_key)
+    for i, branch in ipairs(branches) do steps[i + 1] = branch.steps end
+    local function definition(fault) return (table.concat(steps, ",\n"):gsub(random_replica.FAULT, fault)) end
+    for round = 1, ROUNDS do
+      from[engine]:ask(random_replica.changes(ids, CHANGES_PER_ROUND))
+      if round == ROUNDS - 1 then retry_all() end -- These records fail again.
+      if round == ROUNDS then assert.is_true(retry_all() > 0, "no record has failed") end
+      local result <const> = workflow.run(to.folder, definition(round == ROUNDS and "1" or "0"))
+      assert.is_true(result.status == 0 or result.err:find '"failed":[1-9]' ~= nil, result.err)
+      for _, branch in ipairs(branches) do
+        if not branch.can_fail then assert_equal_rows(engine, branch) end
+      end
+    end
+    workflow.succeed(to.folder, definition "1") -- It delivers the changes that the last round has held back.
+    for _, branch in ipairs(branches) do assert_equal_rows(engine, branch) end
+    assert.equal(0, retry_all())
+    local report <const> = engine ~= "sqlite" and verify().out
+    for _, branch in ipairs(report and branches or {}) do
+      local verdict <const> = branch.query.is_built_in and "equal" or "not compared"
+      assert.matches(("items in %s: %s"):format(branch.name, verdict), report)
+    end
+  end
+
+  for seed = tonumber(FIRST_SEED), tonumber(LAST_SEED) do
+    for _, engine in ipairs(ENGINES) do
+      it(("equals the query on %s, seed %d"):format(engine, seed), function() run_seed(engine, seed, true) end)
+    end
+    local engine <const> = ENGINES[seed % 2 + 1]
+    it(("equals the query on %s without a key, seed %d"):format(engine, seed), function()
+      run_seed(engine, seed, false)
+    end)
+  end
+
+  it("does not lose a row to an update of another table or tenant with the same ID", function()
+    from.postgres:ask [[create table a (tenant int, id int, v int, primary key (tenant, id));
+      create table b (like a including all);
+      insert into a values (1, 1, 1), (1, 2, 1), (2, 1, 1); insert into b values (1, 1, 1)]]
+    local steps <const> = source_step("postgres", "'a', 'b'") .. [[,
+      { "route", routes = { "ours: _table == 'public.a' and tenant == 1" } },
+      { "filter", where = "route == 'ours' and v == 1" },
+      { "sqlite", path = "copy.db", table = "a", key = "id", create = true }]]
+    workflow.succeed(to.folder, steps)
+    from.postgres:ask "update b set v = 2; update a set v = 2 where tenant = 2 or id = 2; delete from b"
+    workflow.succeed(to.folder, steps)
+    assert.equal("1|1", to.sqlite:ask "select id, v from a")
+    assert.equal("public.a: equal (1 row)\npublic.b: equal (0 rows)\n", verify().out)
+  end)
+
+  for engine, change in pairs {
+    postgres = "alter table items alter owner type bigint using nullif(owner, 1)",
+    mysql = "delete from owners where id = 1",
+  } do
+    it(("loses the rows that no longer match when %s copies a table again"):format(engine), function()
+      from[engine]:ask [[create table owners (id int primary key); insert into owners values (1), (2);
+        create table items (id int primary key, owner int,
+          foreign key (owner) references owners (id) on delete set null);
+        insert into items values (1, 1), (2, 2)]]
+      local steps <const> = source_step(engine):gsub("}$", engine == "postgres" and "columns = 'add' }" or "}") .. [[,
+        { "filter", where = "owner is not null" }, { "sqlite", path = "copy.db", create = true }]]
+      workflow.succeed(to.folder, steps)
+      from[engine]:ask(change)
+      workflow.succeed(to.folder, steps)
+      assert.equal("2|2", to.sqlite:ask "select id, owner from items")
+    end)
+  end
+
+  it("is verified through steps that change types, keys and nested values", function()
+    from.postgres:ask [[create table items (id int primary key, cents int, mail text, at text, doc jsonb, line text);
+      insert into items select i, i * 125, i || '@example.com', '2026-12-24 18:30:00+01',
+        jsonb_build_object('kind', 'news', 'secret', i), 'level=warn' from generate_series(1, 9) i]]
+    for _, engine in ipairs(ENGINES) do
+      local steps <const> = source_step "postgres" .. ([[,
+        { "compute", fields = { euros = "cents / 100", large = "cents > 500", kind = "doc.kind", none = "doc.none" } },
+        { "cast", fields = { at = "timestamp" } }, { "drop", fields = { "doc.secret" } }, { "trim" },
+        { "parse", field = "line", as = "logfmt" }, { "hash", fields = { "id" } }, { "mask", fields = { "mail" } },
+        { "filter", where = "_op != 'truncate' and cents > 125" },
+        { %q, %s, table = "items", key = "id", create = true }]]):format(engine, address(to, engine))
+      helper.remove(to.folder .. "/flow.myco")
+      workflow.succeed(to.folder, steps)
+      assert.equal("public.items: equal (8 rows)\n", verify().out, engine)
+      to[engine]:ask "update items set euros = 3 where cents = 250; update items set level = 'info' where cents = 375"
+      to[engine]:ask "delete from items where cents = 500"
+      local result <const> = verify()
+      assert.equal(1, result.status)
+      assert.matches("different: 1 missing, 2 changed (8 rows)", result.out, 1, true)
+    end
+  end)
+end)

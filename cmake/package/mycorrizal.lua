@@ -37,6 +37,8 @@ return {
 
   -- store = "…",            -- object store for backup and restore: "file:/mnt/x" or "s3://BUCKET/PREFIX"
   -- store_key = "…",        -- encryption keys for the object store: a file or "env:NAME" (default: no encryption)
+  -- diskless = false,       -- true: for instances that never keep their data directory; requires `store`
+  -- store_lease = "10s",    -- with `diskless`, the period of the cluster's lease on the object store
   -- shutdown_upload = "50s", -- time limit for the last uploads; keep it below the service's TimeoutStopSec
   -- feature_hold = "24h",   -- how long an upgrade can be undone: a duration, "0s" or "manual"
   -- value_size_max = "8MiB", -- maximum size of one value

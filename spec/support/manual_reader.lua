@@ -78,6 +78,7 @@ function M.new(prefix)
   self.shell:write(([[
     ip link set lo up
     cd '%s'
+    export RUSTUP_HOME=${RUSTUP_HOME:-$HOME/.rustup} # If rustc is rustup's, its toolchains are in the real home.
     export HOME=$PWD PATH='%s/bin':$PATH LD_LIBRARY_PATH='%s/lib' PKG_CONFIG_PATH='%s/lib/pkgconfig' \
       CMAKE_PREFIX_PATH='%s' LUA_CPATH='%s/lib/lua/5.4/?.so;;' CFLAGS='-Wall -Wextra -Werror' NO_COLOR=1
     unset PULSE_CONNECT PULSE_TOKEN MYCORRIZAL_LUA

@@ -287,8 +287,9 @@ bool myco_catalog_next(struct myco_segment_catalog_reader *reader)
     struct myco_reader *in = &reader->in;
     uint64_t distance = myco_varint_read(in);
     reader->offset += distance;
-    reader->entry_size = myco_varint_read(in);
-    if (distance > INT64_MAX || reader->entry_size > INT64_MAX) return false;
+    uint64_t entry_size = myco_varint_read(in);
+    if (distance > INT64_MAX || entry_size > PTRDIFF_MAX) return false;
+    reader->entry_size = (size_t)entry_size;
     uint64_t prefix_size = myco_varint_read(in), suffix_size = myco_varint_read(in);
     if (prefix_size > reader->subject_size || suffix_size > sizeof reader->subject - prefix_size)
         return false;

@@ -81,14 +81,13 @@ static bool offer_matches(const struct service_lookup *lookup, const struct myco
     return is_match;
 }
 
-static int64_t *get_service_credit(struct myco_core *core, struct myco_slice key)
+/* Returns the new credit. One of 0 is not stored, so a service with one instance leaves nothing. */
+static int64_t add_service_credit(struct myco_core *core, struct myco_slice key, int64_t change)
 {
     struct myco_map *credits = &core->messages->service_credits;
     uint64_t hash = myco_hash(key.data, key.size);
-    int64_t *round_robin_credit = myco_map_get(credits, hash);
-    if (!round_robin_credit)
-        myco_map_put(credits, hash, round_robin_credit = myco_alloc(sizeof *round_robin_credit));
-    return round_robin_credit;
+    myco_map_add_u64(credits, hash, (int)change);
+    return (int64_t)myco_map_get_u64(credits, hash);
 }
 
 /* Returns a node's load-balancing weight. A node of weight 0 is used only as a last resort. */
@@ -114,18 +113,18 @@ static void order_round_robin(
     struct myco_core *core = lookup->core;
     int64_t total_weight = 0;
     if (core->messages->service_credits.count > ROUND_ROBIN_ENTRIES_MAX)
-        myco_map_free_with_values(&core->messages->service_credits);
+        myco_map_free(&core->messages->service_credits);
     for (size_t i = 0; i < count; i++) {
         offers[i].weight = service_node_weight(core, lookup->name, node_id_from_key(offers[i].key));
         total_weight += offers[i].weight;
     }
     for (size_t i = 0; i < count; i++) {
         if (!total_weight) offers[i].weight = WEIGHT_SCALE;
-        offers[i].credit = *get_service_credit(core, offers[i].key) += offers[i].weight;
+        offers[i].credit = add_service_credit(core, offers[i].key, offers[i].weight);
     }
     qsort(offers, count, sizeof *offers, compare_offers);
-    *get_service_credit(core, offers[0].key) -=
-        total_weight ? total_weight : (int64_t)count * WEIGHT_SCALE;
+    add_service_credit(
+        core, offers[0].key, -(total_weight ? total_weight : (int64_t)count * WEIGHT_SCALE));
 }
 
 static void on_service_instances_page(const struct myco_page *page, void *data)
@@ -263,5 +262,5 @@ void core_service_lookup_close(struct myco_core *core)
     while (!myco_list_empty(&core->messages->service_watches))
         core_service_unwatch(
             MYCO_CONTAINER(core->messages->service_watches.next, struct core_service_watch, link));
-    myco_map_free_with_values(&core->messages->service_credits);
+    myco_map_free(&core->messages->service_credits);
 }

@@ -51,6 +51,7 @@ static const struct {
     {&sim_shortcuts_actor, SIM_BIT(SHORTCUTS)},
     {&sim_ordered_writes_actor, SIM_BIT(SHORTCUTS)},
     {&sim_jobs_actor, SIM_BIT(JOBS)},
+    {&sim_job_limits_actor, SIM_BIT(JOBS)},
     {&sim_backups_actor, SIM_BIT(BACKUP)},
     {&sim_swapdb_actor, SIM_BIT(SWAPDB)},
     {&sim_limits_actor, SIM_BIT(MEMORY_LIMIT) | SIM_BIT(SIZE_LIMIT)},

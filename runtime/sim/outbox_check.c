@@ -106,7 +106,9 @@ static bool record_job(const struct myco_table_item *item, void *data)
     struct myco_timed_record job;
     uint32_t item_index;
     if (!myco_timed_read(item->value, &job) || job.kind != MYCO_TIMED_JOB) return true;
-    if (myco_key_compare(myco_timed_queue_name(item->key), myco_str(SIM_JOBS_QUEUE)) == 0)
+    struct myco_slice queue = myco_timed_queue_name(item->key);
+    if (myco_key_compare(queue, myco_str(SIM_JOBS_QUEUE)) == 0 ||
+        myco_key_compare(queue, myco_str(SIM_LIMITED_QUEUE)) == 0)
         return true;
     struct sim_transaction *transaction =
         sim_outbox_find_transaction(scan->outbox, job.data, &item_index);

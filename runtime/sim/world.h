@@ -126,6 +126,7 @@ struct sim_world {
     struct sim_progress_checker *lasting;
     struct sim_schedule_failover *timed; /* NULL unless the run uses --timed. */
     struct sim_job_queue_workload *jobs;
+    struct sim_job_limits *job_limits;
     struct sim_limits_workload *limits;
     struct sim_background_work_counts *background_work;
     struct backup_workload *backups;

@@ -2,7 +2,7 @@
  *
  * In each round, a schedule and some delayed messages become due, and the primary of one of them is
  * killed around that time. All other nodes must receive each firing exactly once and in order, each
- * acknowledged message exactly once, and no cancelled message. Meanwhile, jobs.c runs jobs.
+ * acknowledged message exactly once, and no cancelled message. Meanwhile, jobs.c and job_limits.c run jobs.
  *
  * With --all-faults, any node can instead crash, pause or be partitioned at any time. Then at least
  * one node must receive whatever was due, and no node may receive it twice.
@@ -308,7 +308,7 @@ static bool is_schedule_created(struct sim_world *world)
 
 static bool jobs_are_done(struct sim_world *world)
 {
-    return sim_jobs_actor.is_idle(world);
+    return sim_jobs_actor.is_idle(world) && sim_job_limits_actor.is_idle(world);
 }
 
 static void run_scenario(struct sim_schedule_failover *timed)
@@ -325,6 +325,7 @@ static void run_scenario(struct sim_schedule_failover *timed)
     myco_core_schedule(world->nodes[0].core, &request, on_schedule_created, timed);
     await_condition(world, is_schedule_created, READY_TIMEOUT_MS, "the schedule is not kept");
     sim_jobs_actor.start(world);
+    sim_job_limits_actor.start(world);
     myco_sim_run_for(world->sim, 3000);
     if (uses_all_faults(timed)) start_random_faults(world);
     while (timed->round_number < world->options.kill_count && !world->violation[0]) {
@@ -333,6 +334,8 @@ static void run_scenario(struct sim_schedule_failover *timed)
             fprintf(stderr, "%u failovers\n", timed->round_number);
     }
     sim_jobs_actor.stop(world);
+    sim_job_limits_actor.stop(world);
+    myco_sim_fault_schedule(world->sim, &(struct myco_sim_nemesis){0}); /* Ends all faults. */
     myco_sim_heal(world->sim);
     await_condition(
         world, sim_all_nodes_ready, READY_TIMEOUT_MS, "a node does not become ready after healing");
@@ -360,6 +363,7 @@ void sim_scheduler_run_seed(const struct sim_options *options, struct sim_outcom
         printf("  %llu messages came to a node again, and were not heard again\n",
             (unsigned long long)sim_sum_metric(world, MYCO_METRIC_MESSAGES_REPEATED));
         sim_jobs_actor.report(world, stdout);
+        sim_job_limits_actor.report(world, stdout);
     }
     sim_world_free(world);
 }

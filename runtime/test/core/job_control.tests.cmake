@@ -1,2 +1,3 @@
 # Jobs and schedules across stops and restarts, on whole nodes in the simulator.
 myco_test(job_control LAYERS core)
+myco_test(job_limits LAYERS core)

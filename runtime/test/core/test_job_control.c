@@ -1,53 +1,12 @@
 /* Jobs, delayed messages and schedules across stops and restarts, on three simulated nodes. */
-#include "core/schedule/schedule.h"
-#include "core/schedule/schedule_internal.h"
-#include "core_kit.h"
+#include "job_kit.h"
 #include "stream/pubsub/bus.h"
 
-#define LIMIT_MS  20000
-#define MINUTE_MS 60000
-#define SHARE     10 /* Entries per shard of the septum _timed. */
-
-static struct core_trio trio;
-
-struct answer {
-    bool done;
-    int status;
-    uint64_t count;
-    struct myco_job job; /* Without its slices. */
-    char id[MYCO_SCHEDULE_ID_MAX + 1];
-};
-
-static void on_answer(const struct myco_result *result, void *data)
-{
-    struct answer *answer = data;
-    *answer = (struct answer){.done = true, .status = result->status, .count = result->count};
-    if (!result->status && myco_job_decode(result->value, &answer->job))
-        memcpy(answer->id, answer->job.id.data, answer->job.id.size);
-}
-
-static bool is_set(void *flag)
-{
-    return *(bool *)flag;
-}
+#define SHARE 10 /* Entries per shard of the septum _timed. */
 
 static void set(void *flag)
 {
     *(bool *)flag = true;
-}
-
-static void await(bool (*met)(void *data), void *data, const char *what)
-{
-    if (!myco_sim_run_until(trio.sim, met, data, LIMIT_MS)) bail_out("timed out: %s", what);
-}
-
-static struct answer ask(unsigned host, struct myco_schedule later)
-{
-    struct answer answer = {0};
-    later.size = sizeof later;
-    myco_core_schedule(trio.nodes[host].core, &later, on_answer, &answer);
-    await(is_set, &answer.done, "an answer");
-    return answer;
 }
 
 static int push(const char *queue)
@@ -60,17 +19,6 @@ static struct answer take(unsigned host, const char *queue)
 {
     myco_sim_run_for(trio.sim, 100);
     return ask(host, (struct myco_schedule){.verb = MYCO_SCHEDULE_TAKE, .queue = queue});
-}
-
-static void start_cluster(const char *spec)
-{
-    struct answer created = {0};
-    trio = (struct core_trio){0};
-    core_trio_start(&trio, 5);
-    await(core_trio_ready, &trio, "the cluster");
-    myco_core_septum_open(trio.nodes[0].core, CORE_TIMED_SEPTUM, spec, 5000, on_answer, &created);
-    await(is_set, &created.done, "the septum");
-    myco_sim_run_for(trio.sim, 2000);
 }
 
 static void test_clean_stop(void)

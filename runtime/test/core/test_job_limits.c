@@ -1,0 +1,297 @@
+/* The limits of job queues, pausing, postponing, successors and overlapping runs of schedules, on
+ * three simulated nodes. sim/timed/job_limits.c checks the limits under random faults. */
+#include "job_kit.h"
+#include "stream/pubsub/bus.h"
+
+#define QUEUE "q"
+
+static struct answer request(unsigned host, struct myco_schedule operation)
+{
+    operation.queue = QUEUE;
+    return ask(host, operation);
+}
+
+static void require(struct myco_schedule operation)
+{
+    int status = request(0, operation).status;
+    if (status) bail_out("operation %d failed: %s", operation.verb, myco_strerror(status));
+}
+
+static void start_with_limits(struct myco_queue_limits limits)
+{
+    start_cluster("kind=durable hyphae=1");
+    require((struct myco_schedule){.verb = MYCO_SCHEDULE_LIMIT, .limits = limits});
+}
+
+static void push(const char *id, const char *key)
+{
+    require((struct myco_schedule){.verb = MYCO_SCHEDULE_PUSH, .id = id, .key = myco_str(key)});
+}
+
+static struct answer take(void)
+{
+    return request(1, (struct myco_schedule){.verb = MYCO_SCHEDULE_TAKE});
+}
+
+static int report(
+    const struct answer *attempt, enum myco_schedule_operation verb, uint64_t delay_ms)
+{
+    struct myco_schedule operation = {
+        .verb = verb, .id = attempt->id, .fence = attempt->job.fence, .delay_ms = delay_ms};
+    return request(1, operation).status;
+}
+
+/* Takes all jobs that may start, and returns their IDs. */
+static const char *take_all(void)
+{
+    static char ids[64];
+    ids[0] = 0;
+    for (struct answer job; (job = take()).status == 0;)
+        snprintf(ids + strlen(ids), sizeof ids - strlen(ids), "%.8s ", job.id);
+    return ids;
+}
+
+static uint64_t count_queues(void)
+{
+    return ask(0, (struct myco_schedule){.verb = MYCO_SCHEDULE_QUEUES}).count;
+}
+
+static const struct myco_septum_record *timed_septum(void)
+{
+    return myco_state_septum_named(trio.nodes[0].core->state, CORE_TIMED_SEPTUM);
+}
+
+static bool has_primary(void *data)
+{
+    (void)data;
+    return core_trio_ready(&trio) && core_trio_primary(&trio, timed_septum()->id) >= 0;
+}
+
+static void restart_primary(void)
+{
+    unsigned primary = (unsigned)core_trio_primary(&trio, timed_septum()->id);
+    myco_sim_crash_kind(trio.sim, primary, MYCO_SIM_KILL);
+    myco_sim_start(trio.sim, primary);
+    await(has_primary, NULL, "the failover");
+}
+
+static void count_message(const struct myco_msg *msg, void *count)
+{
+    (void)msg;
+    ++*(unsigned *)count;
+}
+
+static void subscribe_to_announcements(unsigned *count)
+{
+    struct myco_bus_sub *sub;
+    myco_bus_subscribe(trio.nodes[2].core->bus, myco_str(CORE_JOB_SUBJECT_PREFIX QUEUE),
+        myco_bytes(NULL, 0), count_message, count, &sub, NULL);
+    myco_sim_run_for(trio.sim, 100);
+}
+
+static void test_concurrency(void)
+{
+    unsigned announcements = 0;
+    start_with_limits((struct myco_queue_limits){.concurrency = 3, .key_concurrency = 2});
+    push("a1", "a"), push("a2", "a"), push("a3", "a"), push("b1", "b"), push("b2", "b");
+    struct answer first = take();
+    is_str(take_all(), "a2 b1 ", "jobs start up to the limits of their key and their queue");
+    restart_primary();
+    is_str(take_all(), "", "a new primary counts the running jobs");
+    subscribe_to_announcements(&announcements);
+    is_int(report(&first, MYCO_SCHEDULE_DONE, 0), 0, "a job ends");
+    myco_sim_run_for(trio.sim, 100);
+    is_int(announcements, 1, "the workers are told of the free slot");
+    is_str(take_all(), "a3 ", "the oldest job gets it");
+    require((struct myco_schedule){.verb = MYCO_SCHEDULE_LIMIT, .limits.key_concurrency = 1});
+    push("1", NULL), push("2", NULL);
+    is_str(
+        take_all(), "1 2 ", "a lower limit per key applies at once, but not to jobs without a key");
+    require((struct myco_schedule){.verb = MYCO_SCHEDULE_LIMIT});
+    myco_sim_run_for(trio.sim, 100);
+    is_str(take_all(), "b2 ", "removing the limits releases the waiting jobs");
+    myco_sim_free(trio.sim);
+}
+
+static void test_order(void)
+{
+    start_with_limits((struct myco_queue_limits){.key_concurrency = 1});
+    push("1", "a");
+    require((struct myco_schedule){
+        .verb = MYCO_SCHEDULE_PUSH, .id = "2", .key = myco_str("a"), .priority = 9, .retries = -1});
+    push("3", "a");
+    struct answer job = take();
+    is_str(job.id, "1", "the oldest job of a key starts first, whatever the priorities");
+    report(&job, MYCO_SCHEDULE_FAIL, 5000);
+    is_str(take_all(), "", "later jobs wait for its retry");
+    myco_sim_run_for(trio.sim, 5000);
+    job = take();
+    is_int(report(&job, MYCO_SCHEDULE_POSTPONE, 5000), 0, "it is postponed");
+    myco_sim_run_for(trio.sim, 4000);
+    is_str(take_all(), "", "and the key waits for that time");
+    myco_sim_run_for(trio.sim, 1000);
+    job = take();
+    ok(*job.id == '1' && job.job.attempts == 2, "postponing did not use up an attempt");
+    report(&job, MYCO_SCHEDULE_DONE, 0);
+    job = take();
+    report(&job, MYCO_SCHEDULE_FAIL, 0);
+    is_str(take_all(), "3 ", "a dead job does not block its key");
+    myco_sim_free(trio.sim);
+}
+
+static void test_cancellation(void)
+{
+    struct myco_schedule cancel = {.verb = MYCO_SCHEDULE_CANCEL, .id = "1"};
+    start_with_limits((struct myco_queue_limits){.concurrency = 1});
+    push("1", NULL), push("2", NULL);
+    struct answer job = take();
+    require(cancel);
+    is_int(request(0, cancel).status, MYCO_ENOTFOUND, "a job is cancelled only once");
+    is_int(report(&job, MYCO_SCHEDULE_PROGRESS, 0), MYCO_ENOTFOUND, "its worker learns of that");
+    is_str(take_all(), "", "it occupies its slot while its handler may be running");
+    is_int(report(&job, MYCO_SCHEDULE_RELEASE, 0), MYCO_ENOTFOUND, "the handler ends");
+    is_str(take_all(), "2 ", "which frees the slot, and does not bring the job back");
+    cancel.id = "2";
+    require(cancel);
+    push("2", NULL);
+    myco_sim_run_for(trio.sim, MINUTE_MS + 100);
+    job = take();
+    ok(*job.id == '2' && job.job.attempts == 1, "a new job with the ID starts after the timeout");
+    myco_sim_free(trio.sim);
+}
+
+/* Runs each job as soon as it may start, and pushes a new one, so that the key is often empty. */
+static unsigned count_starts(unsigned ms)
+{
+    unsigned count = 0;
+    for (uint64_t end_ms = myco_sim_now_ms(trio.sim) + ms; myco_sim_now_ms(trio.sim) < end_ms;) {
+        struct answer job = take();
+        if (job.status) {
+            myco_sim_run_for(trio.sim, 1);
+            continue;
+        }
+        count++;
+        report(&job, MYCO_SCHEDULE_DONE, 0);
+        push(NULL, "a");
+    }
+    return count;
+}
+
+static void test_rate(struct myco_queue_limits limits)
+{
+    unsigned announcements = 0;
+    start_with_limits(limits);
+    push(NULL, "a");
+    unsigned count = count_starts(10000);
+    ok(count >= 97 && count <= 100, "a rate of 10 starts %u jobs in 10 s", count);
+    limits.rate /= 10, limits.key_rate /= 10;
+    require((struct myco_schedule){.verb = MYCO_SCHEDULE_LIMIT, .limits = limits});
+    push(NULL, "a"), push(NULL, "a");
+    myco_sim_run_for(trio.sim, 200);
+    subscribe_to_announcements(&announcements);
+    is_int(take().status, 0, "a job starts");
+    myco_sim_run_for(trio.sim, 1100);
+    is_int(announcements, 1, "the workers are told when the next one may");
+    is_int(take().status, 0, "and it does");
+    uint64_t start_ms = myco_sim_now_ms(trio.sim);
+    restart_primary();
+    while (take().status) myco_sim_run_for(trio.sim, 10);
+    ok(myco_sim_now_ms(trio.sim) - start_ms >= 1000, "a new primary keeps the interval");
+    myco_sim_free(trio.sim);
+}
+
+static void test_pause(void)
+{
+    start_with_limits((struct myco_queue_limits){0});
+    is_int(count_queues(), 0, "default settings are not stored");
+    require((struct myco_schedule){.verb = MYCO_SCHEDULE_PAUSE});
+    is_int(count_queues(), 1, "an empty queue can be paused");
+    push("1", NULL);
+    require((struct myco_schedule){.verb = MYCO_SCHEDULE_LIMIT, .limits.concurrency = 5});
+    restart_primary();
+    is_str(take_all(), "", "it stays paused after a change of its limits and a failover");
+    require((struct myco_schedule){.verb = MYCO_SCHEDULE_LIMIT});
+    require((struct myco_schedule){.verb = MYCO_SCHEDULE_RESUME});
+    struct answer job = take();
+    is_int(report(&job, MYCO_SCHEDULE_DONE, 0), 0, "its job runs once it is resumed");
+    is_int(count_queues(), 0, "and nothing remains");
+    myco_sim_free(trio.sim);
+}
+
+static void test_successor(void)
+{
+    struct myco_schedule next = {
+        .verb = MYCO_SCHEDULE_PUSH, .id = "1", .priority = 7, .delay_ms = 3000, .successor = true};
+    start_with_limits((struct myco_queue_limits){0});
+    push("1", NULL);
+    is_int(request(0, next).count, 0, "a waiting job gets no successor");
+    struct answer job = take();
+    is_int(request(0, next).count, 1, "a running job does");
+    is_int(request(0, next).count, 0, "but only one");
+    report(&job, MYCO_SCHEDULE_FAIL, 1);
+    restart_primary();
+    job = take();
+    ok(job.job.attempts == 2 && job.job.priority == 0,
+        "the job's retry comes before its successor");
+    report(&job, MYCO_SCHEDULE_DONE, 0);
+    is_str(take_all(), "", "the successor has its own delay");
+    myco_sim_run_for(trio.sim, 3000);
+    struct answer successor = take();
+    ok(successor.job.attempts == 1 && successor.job.priority == 7, "and its own options");
+    is_int(report(&job, MYCO_SCHEDULE_DONE, 0), MYCO_EFENCED, "the old attempt cannot complete it");
+    next.delay_ms = 0;
+    require(next);
+    require((struct myco_schedule){
+        .verb = MYCO_SCHEDULE_FAIL, .id = "1", .fence = successor.job.fence, .final = true});
+    is_str(take_all(), "1 ", "a successor also follows a job that dies");
+    require(next);
+    require((struct myco_schedule){.verb = MYCO_SCHEDULE_CANCEL, .id = "1"});
+    is_int(count_queues(), 0, "cancelling removes both");
+    myco_sim_free(trio.sim);
+}
+
+static void test_overlap(void)
+{
+    struct myco_schedule list = {.verb = MYCO_SCHEDULE_LIST};
+    start_with_limits((struct myco_queue_limits){0});
+    require((struct myco_schedule){.verb = MYCO_SCHEDULE_CRON,
+        .id = "report",
+        .line = "* * * * *",
+        .job_timeout_ms = 60 * MINUTE_MS,
+        .skip_overlap = true});
+    myco_sim_run_for(trio.sim, 2 * MINUTE_MS);
+    is_int(request(0, list).count, 1, "a schedule skips a run while its job is waiting");
+    struct answer job = take();
+    restart_primary();
+    myco_sim_run_for(trio.sim, MINUTE_MS);
+    is_int(request(0, list).count, 1, "or running");
+    require((struct myco_schedule){
+        .verb = MYCO_SCHEDULE_FAIL, .id = job.id, .fence = job.job.fence, .final = true});
+    myco_sim_run_for(trio.sim, 1000);
+    is_str(take_all(), "", "skipped runs are not made up");
+    myco_sim_run_for(trio.sim, MINUTE_MS);
+    is_str(take_all(), "report@1 ", "a dead job does not stop the next run");
+    myco_sim_free(trio.sim);
+}
+
+static void test_old_default(const char *spec, uint64_t expected, const char *name)
+{
+    start_cluster(spec);
+    ok(timed_septum()->options.entries_max == expected, "%s", name);
+    myco_sim_free(trio.sim);
+}
+
+int main(void)
+{
+    test_concurrency();
+    test_order();
+    test_cancellation();
+    test_rate((struct myco_queue_limits){.rate = 10});
+    test_rate((struct myco_queue_limits){.key_rate = 10});
+    test_pause();
+    test_successor();
+    test_overlap();
+    test_old_default("kind=durable hyphae=8 entries=2000000", 16000000, "an old default is raised");
+    test_old_default("kind=durable hyphae=8 entries=500", 500, "any other limit is kept");
+    return plan_done();
+}

@@ -26,6 +26,11 @@ type JobOptions struct {
 	Backoff     time.Duration // The first retry delay, which then doubles. The default is 1 s.
 	Timeout     time.Duration // An attempt fails if its node is unresponsive for this long. The default is 1 min.
 	Token       FencingToken
+	Key         string // Selects the limits per key, for example a tenant. See [QueueLimits].
+	// Successor lets Push add a job whose ID is that of a running job. It starts after that job is done or dead.
+	Successor bool
+	// SkipOverlap makes a schedule skip a run while one of its jobs is waiting or running. It excludes Key.
+	SkipOverlap bool
 }
 
 func (q *Queue) describeJob(a *arguments, verb uint32, data []byte, o *JobOptions) C.struct_myco_schedule {
@@ -39,6 +44,9 @@ func (q *Queue) describeJob(a *arguments, verb uint32, data []byte, o *JobOption
 		backoff_ms:     a.wait(o.Backoff),
 		job_timeout_ms: a.wait(o.Timeout),
 		shown:          a.token(o.Token),
+		key:            a.text(o.Key),
+		successor:      C.bool(o.Successor),
+		skip_overlap:   C.bool(o.SkipOverlap),
 	}
 	if attempts := a.count("MaxAttempts", o.MaxAttempts); attempts == 1 {
 		job.retries = -1 // 0 would select the default.
@@ -69,6 +77,41 @@ func (q *Queue) Push(ctx context.Context, data []byte, o *JobOptions) (id string
 func (q *Queue) Cancel(ctx context.Context, id string) error {
 	return errorOf(q.send(ctx, func(a *arguments) C.struct_myco_schedule {
 		return C.struct_myco_schedule{verb: C.MYCO_SCHEDULE_CANCEL, queue: a.string(q.name), id: a.string(id)}
+	}))
+}
+
+// QueueLimits apply to all workers of a queue in the cluster together. Zero means no limit. A job that
+// waits for a limit occupies no worker. The limits per key do not apply to jobs without a [JobOptions.Key].
+type QueueLimits struct {
+	Concurrency    int // Jobs that run at once.
+	Rate           int // Jobs that start in any second. They are evenly spaced.
+	KeyConcurrency int // Jobs with the same key that run at once. With 1, they run in the order of their pushes.
+	KeyRate        int // Jobs with the same key that start in any second.
+}
+
+// SetLimits replaces the limits of the queue. Every instance can call it at startup.
+func (q *Queue) SetLimits(ctx context.Context, limits QueueLimits) error {
+	return q.configure(ctx, C.MYCO_SCHEDULE_LIMIT, limits)
+}
+
+// Pause keeps the queue from starting jobs. It still accepts jobs, and running ones can finish.
+func (q *Queue) Pause(ctx context.Context) error {
+	return q.configure(ctx, C.MYCO_SCHEDULE_PAUSE, QueueLimits{})
+}
+
+// Resume ends a pause.
+func (q *Queue) Resume(ctx context.Context) error {
+	return q.configure(ctx, C.MYCO_SCHEDULE_RESUME, QueueLimits{})
+}
+
+func (q *Queue) configure(ctx context.Context, verb uint32, limits QueueLimits) error {
+	return errorOf(q.send(ctx, func(a *arguments) C.struct_myco_schedule {
+		return C.struct_myco_schedule{verb: verb, queue: a.string(q.name), limits: C.struct_myco_queue_limits{
+			concurrency:     a.count("Concurrency", limits.Concurrency),
+			rate:            a.count("Rate", limits.Rate),
+			key_concurrency: a.count("KeyConcurrency", limits.KeyConcurrency),
+			key_rate:        a.count("KeyRate", limits.KeyRate),
+		}}
 	}))
 }
 

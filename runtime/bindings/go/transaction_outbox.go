@@ -65,8 +65,12 @@ func (tx *Tx) Push(queue string, data []byte, options *JobOptions) {
 		if o.Token != (FencingToken{}) {
 			reject("a job in a transaction cannot have a Token: use Bucket.Fenced")
 		}
+		if o.SkipOverlap {
+			reject("the option SkipOverlap applies only to Queue.Schedule")
+		}
 		job := tx.bucket.node.Queue(queue).describeJob(a, C.MYCO_SCHEDULE_PUSH, data, &o)
-		return C.struct_myco_outbox_item{
+		item := C.struct_myco_outbox_item{
+			key:            job.key,
 			queue:          job.queue,
 			data:           job.data,
 			id:             job.id,
@@ -76,6 +80,10 @@ func (tx *Tx) Push(queue string, data []byte, options *JobOptions) {
 			job_timeout_ms: job.job_timeout_ms,
 			backoff_ms:     job.backoff_ms,
 		}
+		if o.Successor {
+			item.anon0[0] = 1 // The field `successor`. cgo represents a union as its bytes.
+		}
+		return item
 	}})
 }
 

@@ -8,10 +8,30 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 )
 
 // ErrSkipRetry makes a job fail permanently, if the error of its handler wraps it.
 var ErrSkipRetry = errors.New("the job must not be retried")
+
+type delayedOutcome struct {
+	error
+	outcome uint32
+	delay   time.Duration
+}
+
+func (d delayedOutcome) Unwrap() error { return d.error }
+
+// RetryAfter returns an error with which a handler fails its attempt, and replaces the backoff by delay.
+func RetryAfter(delay time.Duration, err error) error {
+	return delayedOutcome{cmp.Or(err, errors.New("the job must be retried")), C.MYCO_JOB_RETRY, delay}
+}
+
+// Postpone returns an error with which a handler makes its job run again after delay, without using up
+// an attempt.
+func Postpone(delay time.Duration) error {
+	return delayedOutcome{errors.New("the job is postponed"), C.MYCO_JOB_RELEASE, delay}
+}
 
 // A Job is one attempt to run a job.
 type Job struct {
@@ -28,7 +48,7 @@ type Job struct {
 // always returns an error. To run jobs concurrently, call Work from several goroutines.
 //
 // If the handler returns nil, the job is complete. If it returns an error or panics, the job is
-// retried after its backoff.
+// retried after its backoff. See also [ErrSkipRetry], [RetryAfter] and [Postpone].
 //
 // The handler's context ends with the [context.Cause] [ErrNotFound] if the job is cancelled, and
 // [ErrFenced] if the attempt has timed out (see [JobOptions.Timeout]). It also ends when Work must
@@ -47,28 +67,33 @@ func (q *Queue) Work(ctx context.Context, handler func(context.Context, *Job) er
 	defer stop()
 	context.AfterFunc(h.ctx, stop)
 	context.AfterFunc(running, func() { h.close(ErrClosed) }) // This interrupts takeJob.
+	// The outcome of one job and the request for the next are in flight together, and share a commit.
+	awaitOutcome := func() {}
 	for running.Err() == nil {
-		job, err := takeJob(h, worker)
+		next, err := requestJob(h, worker)
+		awaitOutcome()
+		var job *Job
+		if err == nil {
+			job, err = receiveJob(h, next)
+		}
 		if err != nil {
 			return cmp.Or(ctx.Err(), err)
 		}
-		if err := job.run(running, q.name, handler); err != nil && !errors.Is(err, ErrNotFound) {
-			q.node.log.Warn("cannot record the outcome of a job, so it may run again",
-				"queue", q.name, "job", job.ID, "error", err)
-		}
+		awaitOutcome = job.finish(q.name, job.run(running, q.name, handler))
 	}
+	awaitOutcome()
 	return cmp.Or(ctx.Err(), errNodeClosed)
 }
 
-// takeJob never abandons its call, because the library would keep renewing a job that nobody runs.
-func takeJob(h *handle, worker *C.struct_myco_worker) (*Job, error) {
+func requestJob(h *handle, worker *C.struct_myco_worker) (*future, error) {
 	f := newFuture()
-	err := h.enter(&f.receiver, func(a *arguments) C.int {
+	return f, h.enter(&f.receiver, func(a *arguments) C.int {
 		return C.myco_worker_next_async(worker, 0, C.myco_job_cb(C.mygo_on_job), a.data)
 	})
-	if err != nil {
-		return nil, err
-	}
+}
+
+// receiveJob never abandons its call, because the library would keep renewing a job that nobody runs.
+func receiveJob(h *handle, f *future) (*Job, error) {
 	e := <-f.done
 	if err := e.status(); err != nil {
 		return nil, err
@@ -82,42 +107,67 @@ func takeJob(h *handle, worker *C.struct_myco_worker) (*Job, error) {
 	})
 }
 
-// run calls the handler, and returns the error of recording its outcome.
-func (j *Job) run(ctx context.Context, queue string, handler func(context.Context, *Job) error) error {
+type jobResult struct {
+	outcome uint32
+	reason  string
+	delay   time.Duration
+}
+
+func (j *Job) run(ctx context.Context, queue string, handler func(context.Context, *Job) error) jobResult {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	ended := &receiver{once: true, deliver: func(e *event) { cancel(e.status()) }}
 	err := j.node.enter(ended, func(a *arguments) C.int { return C.myco_job_watch(j.c, onResult, a.data) })
 	if err != nil || ctx.Err() != nil { // The watch fails only if the node is closed.
-		return j.finish(C.MYCO_JOB_RELEASE, "")
+		return jobResult{outcome: C.MYCO_JOB_RELEASE}
 	}
-	outcome, reason := uint32(C.MYCO_JOB_DONE), ""
+	var result jobResult
 	panicked := guard(j.node.log.Logger, func() error {
-		switch err := handler(ctx, j); {
-		case err == nil:
-		case errors.Is(err, ErrSkipRetry):
-			outcome, reason = C.MYCO_JOB_FAIL, err.Error()
-		case ctx.Err() != nil:
-			outcome = C.MYCO_JOB_RELEASE
-		default:
-			outcome, reason = C.MYCO_JOB_RETRY, err.Error()
-		}
+		result = resultOf(ctx, handler(ctx, j))
 		return nil
 	}, "handler", "job", "queue", queue, "job", j.ID)
 	if panicked != nil {
-		outcome, reason = C.MYCO_JOB_RETRY, panicked.Error()
+		return jobResult{outcome: C.MYCO_JOB_RETRY, reason: panicked.Error()}
 	}
-	return j.finish(outcome, reason)
+	return result
 }
 
-func (j *Job) finish(outcome uint32, reason string) error {
+func resultOf(ctx context.Context, err error) jobResult {
+	if err == nil {
+		return jobResult{outcome: C.MYCO_JOB_DONE}
+	}
+	var delayed delayedOutcome
+	switch {
+	case errors.Is(err, ErrSkipRetry):
+		return jobResult{outcome: C.MYCO_JOB_FAIL, reason: err.Error()}
+	case errors.As(err, &delayed): // To the library, a delay of 0 would select the backoff.
+		return jobResult{delayed.outcome, err.Error(), max(delayed.delay, time.Millisecond)}
+	case ctx.Err() != nil:
+		return jobResult{outcome: C.MYCO_JOB_RELEASE}
+	}
+	return jobResult{outcome: C.MYCO_JOB_RETRY, reason: err.Error()}
+}
+
+// finish starts to record the result, and returns a function that waits until that has ended.
+func (j *Job) finish(queue string, result jobResult) (wait func()) {
 	j.mu.Lock()
 	job := j.c
 	j.c = nil
 	j.mu.Unlock()
-	return errorOf(j.node.write(context.Background(), func(a *arguments) C.int {
-		return C.myco_job_finish_async(job, outcome, a.note(reason), onResult, a.data)
-	}))
+	f := newFuture()
+	err := j.node.enter(&f.receiver, func(a *arguments) C.int {
+		return C.myco_job_finish_delayed_async(
+			job, result.outcome, a.millis(result.delay), a.note(result.reason), onResult, a.data)
+	})
+	return func() {
+		if err == nil {
+			err = (<-f.done).status()
+		}
+		if err != nil && !errors.Is(err, ErrNotFound) {
+			j.node.log.Warn("cannot record the outcome of a job, so it may run again",
+				"queue", queue, "job", j.ID, "error", err)
+		}
+	}
 }
 
 // Progress reports how far the job is, for display in pulse. It fails with [ErrNotFound] once the job

@@ -295,7 +295,8 @@ struct myco_shard {
     struct myco_table *table;          /* Stored and loaded atomically. */
     struct myco_table *internal_table; /* The library's own entries; NULL until one exists. */
     struct myco__log log;
-    struct myco_list holds; /* See shard_log_holds.h. */
+    struct myco_list holds;         /* See shard_log_holds.h. */
+    struct myco_map awaiting_holds; /* One hold of each ring, by reader and next offset. */
     uint32_t hold_count;
     uint64_t hold_floor;  /* Holds below this offset exceeded the memory limit, and are ignored. */
     uint64_t held_offset; /* Holds retain the records after this offset. UINT64_MAX if none. */

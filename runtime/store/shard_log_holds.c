@@ -2,6 +2,7 @@
  * so that a request does not have to visit every hold. */
 #include "store/shard_log_holds.h"
 
+#include "base/hash.h"
 #include "base/mem.h"
 #include "store/shard_internal.h"
 
@@ -13,15 +14,19 @@ static struct myco_log_hold *hold_of(const struct myco_list *link)
     return MYCO_CONTAINER(link, struct myco_log_hold, link);
 }
 
+static uint64_t hash_position(uint64_t reader, uint64_t offset)
+{
+    uint64_t position[] = {reader, offset};
+    return myco_hash(position, sizeof position);
+}
+
 /* A reader's watches are not told apart, as any hold with the same offset is equivalent. */
 static void release_previous_hold(struct myco_shard *shard, uint64_t reader, uint64_t offset)
 {
-    MYCO_LIST_EACH (link, &shard->holds) {
-        struct myco_log_hold *hold = hold_of(link);
-        if (!hold->responded_ms || hold->reader != reader || hold->next_offset != offset) continue;
+    struct myco_log_hold *hold =
+        myco_map_get(&shard->awaiting_holds, hash_position(reader, offset));
+    if (hold && hold->reader == reader && hold->next_offset == offset)
         myco_shard_release_hold(shard, hold);
-        return;
-    }
 }
 
 struct myco_log_hold *myco_shard_hold_log(
@@ -32,6 +37,7 @@ struct myco_log_hold *myco_shard_hold_log(
     *hold = (struct myco_log_hold){
         .reader = reader, .offset = offset, .next_offset = offset, .expires_ms = UINT64_MAX};
     myco_list_append(&shard->holds, &hold->link);
+    myco_list_init(&hold->equivalent_link);
     shard->hold_count++;
     if (offset < shard->held_offset) shard->held_offset = offset;
     return hold;
@@ -42,11 +48,26 @@ void myco_shard_await_reader(
 {
     hold->responded_ms = myco_now_ms(shard->env);
     hold->expires_ms = hold->responded_ms + duration_ms;
+    uint64_t hash = hash_position(hold->reader, hold->next_offset);
+    struct myco_log_hold *equivalent = myco_map_get(&shard->awaiting_holds, hash);
+    if (equivalent)
+        myco_list_append(&equivalent->equivalent_link, &hold->equivalent_link);
+    else
+        myco_map_put(&shard->awaiting_holds, hash, hold);
     if (shard->hold_count > HOLDS_MAX) myco_shard_release_hold(shard, hold);
 }
 
 void myco_shard_release_hold(struct myco_shard *shard, struct myco_log_hold *hold)
 {
+    uint64_t hash = hash_position(hold->reader, hold->next_offset);
+    if (myco_map_get(&shard->awaiting_holds, hash) == hold) {
+        if (myco_list_empty(&hold->equivalent_link))
+            myco_map_del(&shard->awaiting_holds, hash);
+        else
+            myco_map_put(&shard->awaiting_holds, hash,
+                MYCO_CONTAINER(hold->equivalent_link.next, struct myco_log_hold, equivalent_link));
+    }
+    myco_list_remove(&hold->equivalent_link);
     myco_list_remove(&hold->link);
     myco_free(hold);
     shard->hold_count--;
@@ -61,6 +82,7 @@ void myco_shard_retain_log(struct myco_shard *shard, unsigned duration_ms)
 void myco__holds_free(struct myco_shard *shard)
 {
     MYCO_LIST_EACH (link, &shard->holds) myco_shard_release_hold(shard, hold_of(link));
+    myco_map_free(&shard->awaiting_holds);
 }
 
 void myco_shard_set_tail_size(struct myco_shard *shard, uint64_t size)

@@ -10,7 +10,9 @@
 
 struct myco_log_hold {
     struct myco_list link; /* shard->holds */
-    uint64_t reader;       /* The reader's node. */
+    /* After the response: a ring of the holds with the same reader and `next_offset`. */
+    struct myco_list equivalent_link;
+    uint64_t reader; /* The reader's node. */
     uint64_t offset, next_offset;
     uint64_t responded_ms; /* 0 until the response. */
     uint64_t expires_ms;

@@ -291,7 +291,7 @@ return {
       priority = { "N", "Priority of the job. Higher priorities run first. (default: 0)", integer = true },
       delay = { "TIME", "Do not run the job until this duration has passed.", duration = true },
       unique = { "ID", "ID of the job. The job is not added if one with this ID exists." },
-      successor = { false, "If the job with the ID of --unique is running, add this job after it has finished." },
+      successor = { false, "If the job with the ID of --unique has started, add this job after it has finished." },
       key = KEY,
       retries = { "N", "Number of retries after the first attempt. (default: 5)", integer = true },
       timeout = {

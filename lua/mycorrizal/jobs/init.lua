@@ -70,7 +70,7 @@ end
 ---@field delay number|string? Minimum delay before the job runs.
 ---@field at number? Earliest time at which the job runs, in seconds since 1970.
 ---@field unique string? ID of the job. If a job with this ID is waiting or running, no new job is added.
----@field successor boolean? If the job with the ID `unique` is running, adds the new job once that job is done or dead.
+---@field successor boolean? If the job with the ID `unique` has started, adds the new job once the old one has ended.
 --- A job has at most one successor, and cancelling the job also cancels its successor.
 ---@field key string? A key of up to 255 bytes, such as a tenant, for the limits per key of jobs:limit().
 ---@field retries integer? Number of retries after the first attempt. (default: 5)

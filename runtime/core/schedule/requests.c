@@ -8,6 +8,36 @@
 #include "core/serve/write_receipts.h"
 #include "core/shards/replicas.h"
 
+#define STALLED_COMMIT_MS 100
+
+static bool is_watched_start_pending(const struct core_replica *replica)
+{
+    return myco_shard_applied_offset(replica->shard) < replica->due_index->watched_start_offset;
+}
+
+static void count_start(
+    struct core_replica *replica, struct myco_slice key, struct myco_slice job_key)
+{
+    struct myco_env *env = replica->core->env;
+    myco_job_queues_count_start(
+        core_timed_queues(replica), myco_timed_queue_name(key), job_key, myco_elapsed_ms(env));
+    if (is_watched_start_pending(replica)) return;
+    replica->due_index->watched_start_offset = myco_shard_last_offset(replica->shard);
+    replica->due_index->watched_start_ms = myco_now_ms(env);
+}
+
+/* Rate limits count a start when it is logged, but the handler runs when it commits. All starts that
+ * are logged while commits stall, as after the crash of a replica, would thus run in one burst. */
+static bool would_start_in_burst(const struct core_replica *replica, struct myco_slice key)
+{
+    if (!is_watched_start_pending(replica) ||
+        myco_now_ms(replica->core->env) - replica->due_index->watched_start_ms < STALLED_COMMIT_MS)
+        return false;
+    struct myco_queue_limits limits =
+        myco_job_queues_find(core_timed_queues(replica), myco_timed_queue_name(key)).limits;
+    return limits.rate || limits.key_rate;
+}
+
 /* Finds the job that may start, and sets the request's key. The loop repeats only for a record that
  * a client has written to the septum directly, which the index has not seen yet. */
 static bool choose_next_job(struct core_replica *replica, struct myco_timed_request *request,
@@ -54,8 +84,7 @@ static int log_and_reply(struct myco_core *core, struct core_replica *replica,
                  ? MYCO_ENOMEM
                  : core_log_outcome(core, replica, request->key, &outcome, fence, &reply_token);
     if (rc == 0 && request->verb == MYCO_TIMED_TAKE)
-        myco_job_queues_count_start(core_timed_queues(replica), myco_timed_queue_name(request->key),
-            step->record.job_key, myco_elapsed_ms(core->env));
+        count_start(replica, request->key, step->record.job_key);
     if (rc == 0 && outcome.must_log_write) core_timed_on_logged(replica, request->key);
     myco_buf_free(&record);
     myco_buf_free(&job_reply);
@@ -180,6 +209,8 @@ int core_serve_timed_request(struct core_replica *replica, const struct core_req
     if (!core_timed_items_are_loaded(replica)) return MYCO_EUNAVAILABLE;
     if (request.verb == MYCO_TIMED_LIST) return core_timed_list(replica, &request, token);
     if (request.verb == MYCO_TIMED_QUEUES) return list_queues(replica, token);
+    if (request.verb == MYCO_TIMED_TAKE && would_start_in_burst(replica, request.key))
+        return MYCO_EUNAVAILABLE;
     char job_key[MYCO_TIMED_KEY_LENGTH_MAX];
     bool exists = request.verb == MYCO_TIMED_TAKE
                       ? choose_next_job(replica, &request, job_key, &timed)

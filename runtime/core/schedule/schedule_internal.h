@@ -49,6 +49,8 @@ struct core_due_index {
     uint64_t serving_since_ms; /* The log time at which this node began to serve the shard. */
     /* Until then, messages wait for a subscriber. See myco_elapsed_ms(). */
     uint64_t subscribe_grace_end_ms;
+    /* The offset and time of a job's start. It is replaced by a later start once it has committed. */
+    uint64_t watched_start_offset, watched_start_ms;
     size_t last_logged_key_size;
     char last_logged_key[MYCO_TIMED_KEY_LENGTH_MAX];
 };

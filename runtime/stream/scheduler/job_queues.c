@@ -48,6 +48,8 @@ struct myco_job_group {
     struct myco_heap unfinished_jobs; /* Waiting and running jobs by order, if it has a key. */
     struct pace pace;
     uint64_t hash, next_order;
+    uint64_t
+        last_start_order; /* Its next job waits for those that were pushed before this start. */
     uint32_t job_count, running_count;
     bool has_key;
 };
@@ -188,7 +190,7 @@ static void update_group(struct myco_job_group *group)
     const struct myco_queued_job *next = next_job_of(group);
     myco_heap_remove(&queue->startable_groups, &group->node);
     if (next) {
-        group->next_order = next->order;
+        group->next_order = max_u64(next->order, group->last_start_order);
         myco_heap_put(&queue->startable_groups, &group->node, next->ready_node.key);
     }
     if (group->job_count || myco_heap_node_is_queued(&group->pace.node)) return;
@@ -248,6 +250,8 @@ void myco_job_queues_add(struct myco_job_queues *queues, struct myco_slice name,
         .priority = record->priority,
         .state = record->state};
     count_job(job, 1);
+    if (job->state == MYCO_JOB_RUNNING)
+        group->last_start_order = max_u64(group->last_start_order, record->fence_token);
     if (group->has_key && job->state != MYCO_JOB_DEAD)
         myco_heap_put(&group->unfinished_jobs, &job->order_node, job->order);
     update_group_and_queue(group, false);

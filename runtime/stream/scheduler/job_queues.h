@@ -5,6 +5,7 @@
  *                 group ──→ the jobs that have one key, or that have no key
  *
  * A group that is at a limit is not in its queue's heap, so its jobs cost the other keys nothing.
+ * Groups take turns: one that starts a job moves behind the others that have the same priority.
  *
  * A rate limit spaces the starts evenly (the generic cell rate algorithm). Its state is not stored,
  * so a new primary assumes that each queue and key started a job just before it took over. Times

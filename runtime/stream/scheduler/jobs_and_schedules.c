@@ -110,6 +110,23 @@ static void start_attempt(struct myco_timed_outcome *out, const struct myco_time
     out->record.percent_done = 0;
 }
 
+static struct myco_queue_limits queue_limits(
+    const struct myco_timed_request *request, const struct myco_timed_context *context)
+{
+    if (!context->queues) return (struct myco_queue_limits){0};
+    return myco_job_queues_find(context->queues, myco_timed_queue_name(request->key)).limits;
+}
+
+/* Moves the job to the end of its queue, unless its key's jobs run in order. Otherwise, jobs that
+ * are postponed again and again could take every start from those that they are waiting for. */
+static void postpone_job(struct myco_timed_record *job, const struct myco_timed_request *request,
+    const struct myco_timed_context *context)
+{
+    job->due_ms += min_u64(request->delay_ms, DELAY_MS_MAX);
+    if (!job->job_key.size || queue_limits(request, context).key_concurrency != 1)
+        job->queue_order = context->job_sequence;
+}
+
 /* Applies a worker's report. It is rejected unless it belongs to the running attempt. */
 static void apply_worker_report(struct myco_timed_outcome *out,
     const struct myco_timed_request *request, const struct myco_timed_record *current,
@@ -129,11 +146,11 @@ static void apply_worker_report(struct myco_timed_outcome *out,
         fail_attempt(out, current, context->now_ms, request->delay_ms, request->disables_retry,
             request->text);
     } else if (request->verb == MYCO_TIMED_RELEASE || request->verb == MYCO_TIMED_POSTPONE) {
-        uint64_t delay_ms = request->verb == MYCO_TIMED_POSTPONE ? request->delay_ms : 0;
         out->op = MYCO_TIMED_PUT;
         out->record.state = MYCO_JOB_WAITING;
-        out->record.due_ms = context->now_ms + min_u64(delay_ms, DELAY_MS_MAX);
+        out->record.due_ms = context->now_ms;
         out->record.attempt_count -= current->attempt_count > 0;
+        if (request->verb == MYCO_TIMED_POSTPONE) postpone_job(&out->record, request, context);
     } else {
         out->op = MYCO_TIMED_PUT;
         out->record.due_ms = context->now_ms + current->timeout_ms;
@@ -189,7 +206,9 @@ static void add_job(struct myco_timed_outcome *out, const struct myco_timed_requ
 {
     struct myco_timed_record *job = &out->record;
     if (current && current->state != MYCO_JOB_DEAD) {
-        bool follows = current->state == MYCO_JOB_RUNNING && !current->successor.record.size &&
+        /* An outbox may deliver a successor after the attempt that pushed it has ended. */
+        bool has_started = current->fence_token != 0;
+        bool follows = has_started && !current->successor.record.size &&
                        (job->may_follow || current->is_cancelled);
         struct myco_job_successor successor = {request->record, job->due_ms, job->queue_order};
         if (!follows) return;
@@ -283,10 +302,8 @@ static void make_due_now(struct myco_timed_outcome *out, const struct myco_timed
 static bool occupies_limited_slot(const struct myco_timed_request *request,
     const struct myco_timed_record *job, const struct myco_timed_context *context)
 {
-    if (job->kind != MYCO_TIMED_JOB || job->state != MYCO_JOB_RUNNING || !context->queues)
-        return false;
-    struct myco_queue_limits limits =
-        myco_job_queues_find(context->queues, myco_timed_queue_name(request->key)).limits;
+    if (job->kind != MYCO_TIMED_JOB || job->state != MYCO_JOB_RUNNING) return false;
+    struct myco_queue_limits limits = queue_limits(request, context);
     return limits.concurrency || (limits.key_concurrency && job->job_key.size);
 }
 

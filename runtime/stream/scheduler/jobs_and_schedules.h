@@ -8,8 +8,8 @@
  *                └──── backoff ────┤
  *                                  └─ out of retries ─→ dead ─ now ─→ waiting
  *
- * A running job can contain a successor with the same ID, which replaces it when it is done, dead or
- * cancelled. A queue has a record only while it is paused or has limits.
+ * A job that has started can contain a successor with the same ID, which replaces it when it is done,
+ * dead or cancelled. A queue has a record only while it is paused or has limits.
  *
  * The keys of records are "d/ID", "c/NAME", "j/QUEUE/ID" and "q/QUEUE/". A published message has the
  * id KEY@INSTANT, so that receivers can discard it if a new primary publishes it again. */
@@ -51,7 +51,7 @@ struct myco_timed_record {
     /* The remaining fields need the cluster feature `job_limits`. */
     struct myco_slice job_key; /* Selects the limits per key. May be empty. */
     bool skips_overlap;        /* The job is not added while a job with its key is unfinished. */
-    bool may_follow;           /* The job is added as the successor of a running job with its ID. */
+    bool may_follow;           /* The job is added as the successor of a started job with its ID. */
     bool is_cancelled;         /* The job only holds its slot of a limit, until its attempt ends. */
     struct myco_job_successor {
         struct myco_slice record; /* As it was pushed. Empty if there is no successor. */

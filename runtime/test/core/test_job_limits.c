@@ -93,9 +93,11 @@ static void test_concurrency(void)
 {
     unsigned announcements = 0;
     start_with_limits((struct myco_queue_limits){.concurrency = 3, .key_concurrency = 2});
-    push("a1", "a"), push("a2", "a"), push("a3", "a"), push("b1", "b"), push("b2", "b");
+    push("a1", "a"), push("a2", "a"), push("a3", "a");
     struct answer first = take();
-    is_str(take_all(), "a2 b1 ", "jobs start up to the limits of their key and their queue");
+    is_str(take_all(), "a2 ", "jobs start up to the limit of their key");
+    push("b1", "b"), push("b2", "b");
+    is_str(take_all(), "b1 ", "and of their queue");
     restart_primary();
     is_str(take_all(), "", "a new primary counts the running jobs");
     subscribe_to_announcements(&announcements);
@@ -136,6 +138,46 @@ static void test_order(void)
     job = take();
     report(&job, MYCO_SCHEDULE_FAIL, 0);
     is_str(take_all(), "3 ", "a dead job does not block its key");
+    myco_sim_free(trio.sim);
+}
+
+/* Runs `count` jobs one after another, like a single worker, and returns their IDs. */
+static const char *run_jobs(unsigned count)
+{
+    static char ids[64];
+    ids[0] = 0;
+    for (struct answer job; count-- && (job = take()).status == 0;) {
+        snprintf(ids + strlen(ids), sizeof ids - strlen(ids), "%.8s ", job.id);
+        report(&job, MYCO_SCHEDULE_DONE, 0);
+    }
+    return ids;
+}
+
+static void test_turns(void)
+{
+    start_with_limits((struct myco_queue_limits){.key_concurrency = 1});
+    push("a1", "a"), push("a2", "a"), push("a3", "a"), push("1", NULL), push("2", NULL);
+    push("b1", "b"), push("b2", "b");
+    is_str(run_jobs(7), "a1 1 b1 a2 2 b2 a3 ", "keys take turns while all workers are busy");
+    push("b3", "b");
+    for (const char *id = "xy"; *id; id++)
+        require((struct myco_schedule){.verb = MYCO_SCHEDULE_PUSH,
+            .id = (char[]){*id, 0},
+            .key = myco_str("a"),
+            .priority = 1});
+    is_str(run_jobs(3), "x y b3 ", "but only within a priority");
+    myco_sim_free(trio.sim);
+}
+
+static void test_postponed_job_yields(const char *key, struct myco_queue_limits limits)
+{
+    start_with_limits(limits);
+    push("parent", key), push("child", key);
+    myco_sim_run_for(trio.sim, 1100);
+    struct answer job = take();
+    report(&job, MYCO_SCHEDULE_POSTPONE, 100);
+    myco_sim_run_for(trio.sim, 1100);
+    is_str(take().id, "child", "a postponed job does not starve the jobs that were waiting");
     myco_sim_free(trio.sim);
 }
 
@@ -200,6 +242,35 @@ static void test_rate(struct myco_queue_limits limits)
     myco_sim_free(trio.sim);
 }
 
+static void count_taken_job(const struct myco_result *result, void *count)
+{
+    *(unsigned *)count += result->status == 0;
+}
+
+/* Commits stall until the cluster has noticed the crash, while workers keep asking for jobs. */
+static void test_rate_after_stall(struct myco_queue_limits limits)
+{
+    struct myco_schedule take_job = {
+        .size = sizeof take_job, .verb = MYCO_SCHEDULE_TAKE, .queue = QUEUE};
+    unsigned count = 0, burst_max = 0;
+    start_with_limits(limits);
+    for (unsigned i = 0; i < 60; i++) push(NULL, "a");
+    unsigned primary = (unsigned)core_trio_primary(&trio, timed_septum()->id);
+    const struct myco_replica_set *set = &timed_septum()->shards[0].set;
+    uint64_t follower = set->in_sync[set->in_sync[0].node == set->primary].node;
+    for (unsigned i = 0; i < 3; i++)
+        if (trio.nodes[i].core->identity.id == follower)
+            myco_sim_crash_kind(trio.sim, i, MYCO_SIM_POWER_LOSS);
+    for (unsigned step = 0; step < 200; step++) {
+        unsigned before = count;
+        myco_core_schedule(trio.nodes[primary].core, &take_job, count_taken_job, &count);
+        myco_sim_run_for(trio.sim, 50);
+        if (count - before > burst_max) burst_max = count - before;
+    }
+    ok(count > 10 && burst_max <= 2, "of %u jobs, at most %u start together", count, burst_max);
+    myco_sim_free(trio.sim);
+}
+
 static void test_pause(void)
 {
     start_with_limits((struct myco_queue_limits){0});
@@ -250,6 +321,20 @@ static void test_successor(void)
     myco_sim_free(trio.sim);
 }
 
+/* An outbox can deliver the successor after the attempt that pushed it has ended. */
+static void test_late_successor(enum myco_schedule_operation verb)
+{
+    struct myco_schedule next = {.verb = MYCO_SCHEDULE_PUSH, .id = "1", .successor = true};
+    start_with_limits((struct myco_queue_limits){0});
+    push("1", NULL);
+    struct answer job = take();
+    report(&job, verb, 1);
+    is_int(request(0, next).count, 1, "a job that waits for its next attempt gets a successor");
+    myco_sim_run_for(trio.sim, 10);
+    is_str(run_jobs(3), "1 1 ", "which runs after it");
+    myco_sim_free(trio.sim);
+}
+
 static void test_overlap(void)
 {
     struct myco_schedule list = {.verb = MYCO_SCHEDULE_LIST};
@@ -285,11 +370,18 @@ int main(void)
 {
     test_concurrency();
     test_order();
+    test_turns();
+    test_postponed_job_yields(NULL, (struct myco_queue_limits){.rate = 1, .key_concurrency = 1});
+    test_postponed_job_yields("a", (struct myco_queue_limits){.key_rate = 1});
     test_cancellation();
     test_rate((struct myco_queue_limits){.rate = 10});
     test_rate((struct myco_queue_limits){.key_rate = 10});
+    test_rate_after_stall((struct myco_queue_limits){.rate = 5});
+    test_rate_after_stall((struct myco_queue_limits){.key_rate = 5});
     test_pause();
     test_successor();
+    test_late_successor(MYCO_SCHEDULE_FAIL);
+    test_late_successor(MYCO_SCHEDULE_POSTPONE);
     test_overlap();
     test_old_default("kind=durable hyphae=8 entries=2000000", 16000000, "an old default is raised");
     test_old_default("kind=durable hyphae=8 entries=500", 500, "any other limit is kept");

@@ -10,33 +10,10 @@
 #include "base/assert.h"
 #include "platform/thread.h"
 
-#define SPIN_WAIT_NS   100000
-#define SPIN_SKIPS_MAX 1023
-
 static struct myco_pool_job *pop_job(struct myco_list *queue)
 {
     struct myco_list *job_link = myco_list_pop(queue);
     return job_link ? MYCO_CONTAINER(job_link, struct myco_pool_job, link) : NULL;
-}
-
-/* Waits for the next job. Spins briefly first, because waking a thread costs a sixth of a fast
- * fsync. If spinning finds no job (jobs are rare or the CPUs are busy), it is tried less often. */
-static void await_job(struct myco_pool_thread *thread)
-{
-    if (thread->spinless_waits) {
-        thread->spinless_waits--;
-        uv_sem_wait(&thread->wakeup_semaphore);
-        return;
-    }
-    uint64_t until_ns = uv_hrtime() + SPIN_WAIT_NS;
-    bool has_job, timed_out = false;
-    while (!(has_job = uv_sem_trywait(&thread->wakeup_semaphore) == 0) && !timed_out) {
-        myco_thread_yield();
-        timed_out = uv_hrtime() > until_ns;
-    }
-    thread->backoff = timed_out ? (2 * thread->backoff + 1) & SPIN_SKIPS_MAX : thread->backoff / 2;
-    if (timed_out) thread->spinless_waits = thread->backoff;
-    if (!has_job) uv_sem_wait(&thread->wakeup_semaphore);
 }
 
 /* The thread's loop. It marks itself idle before reporting a job, so it can get the next one. */
@@ -57,7 +34,7 @@ static void *worker_main(void *data)
         if (job)
             job->work(job);
         else
-            await_job(thread);
+            uv_sem_wait(&thread->wakeup_semaphore);
         finished = job;
     }
 }

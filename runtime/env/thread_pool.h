@@ -21,7 +21,6 @@ struct myco_pool_job {
 struct myco_pool_thread {
     struct myco_thread_pool *pool;
     myco_thread id;
-    unsigned backoff, spinless_waits; /* If spinning finds no job, skip `backoff` spins. */
     /* Posted when the thread is taken off the idle stack, and to stop it. */
     uv_sem_t wakeup_semaphore;
 };

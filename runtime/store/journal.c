@@ -1,7 +1,7 @@
 /* Collects journal records into batches, and writes one batch at a time (group commit).
  *
- * An append adds its record to the last batch. In the next loop iteration, unless a write is in
- * flight, the first batch is appended to the last segment with one write and one sync. Its records
+ * An append adds its record to the last batch. Once a loop iteration has added no more, and no write
+ * is in flight, the first batch is appended to the last segment with one write and one sync. Its records
  * are then durable, and the next batch, which has grown meanwhile, is written. Each batch begins
  * with a watermark: a record which states that the previous batch is durable. If no batch follows
  * soon, that watermark is written alone, without a sync.
@@ -23,7 +23,10 @@
 #define SPARE_BATCH_SIZE_MAX      (2 * WRITE_BATCH_BYTES)
 #define ZERO_FILL_SEGMENT_DIVISOR 64 /* 1/64 of a segment is filled with zeros in advance. */
 #define WATERMARK_DELAY_MS        50
-#define RETRY_DELAY_MS            1000
+/* The longest wait for further records, before a batch is written. */
+#define GATHER_ITERATIONS_MAX 4
+#define GATHER_NS_MAX         500000
+#define RETRY_DELAY_MS        1000
 
 static struct myco__batch *batch_first(const struct myco_journal *journal)
 {
@@ -266,10 +269,28 @@ static void request_snapshots(struct myco_journal *journal)
     myco__streams_request_snapshots(journal, sequence_limit);
 }
 
+/* Returns whether to wait for one more loop iteration, because the last one has added records. A sync
+ * costs the CPU time of about ten writes, so clients that send together should share one. */
+static bool is_gathering_records(struct myco_journal *journal)
+{
+    bool has_grown = journal->gathered_sequence != journal->last_sequence;
+    journal->gathered_sequence = journal->last_sequence;
+    if (has_grown && !journal->is_closing && journal->gather_count < GATHER_ITERATIONS_MAX) {
+        uint64_t now_ns = myco_now_ns(journal->env);
+        if (journal->gather_count++ == 0) journal->gather_end_ns = now_ns + GATHER_NS_MAX;
+        if (now_ns < journal->gather_end_ns) return true;
+    }
+    journal->gather_count = 0;
+    return false;
+}
+
 static void run_pending_work(void *data)
 {
     struct myco_journal *journal = data;
-    if (journal->state == MYCO__JOURNAL_IDLE) start_next_write(journal);
+    if (journal->state == MYCO__JOURNAL_IDLE && is_gathering_records(journal))
+        myco__journal_schedule_writes(journal);
+    else if (journal->state == MYCO__JOURNAL_IDLE)
+        start_next_write(journal);
     myco__journal_start_jobs(journal);
     myco__loss_check_write_files(journal);
     MYCO_CHECK_INVARIANTS(myco_journal_check_invariants(journal));

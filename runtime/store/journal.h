@@ -49,7 +49,7 @@ struct myco_journal_events {
 int myco_journal_open(const struct myco_journal_options *options,
     const struct myco_journal_events *events, struct myco_journal **journal, struct myco_err *err);
 /* Appends a copy of a record, and sets *sequence to its increasing, nonzero number. The commit
- * starts in the next loop iteration, or after the one in flight. `kind` must be below 254. Fails
+ * starts within a few loop iterations, or after the one in flight. `kind` must be below 254. Fails
  * with EFULL, ETOOBIG (over 64 MiB), ENOMEM, EIO (permanent), ECLOSED, and while a failed write
  * is retried, with ENOSPC if the disk is full, or else with EUNAVAILABLE. */
 int myco_journal_append(struct myco_journal *journal, uint64_t stream, uint64_t position,

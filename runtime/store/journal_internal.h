@@ -131,6 +131,9 @@ struct myco_journal {
 
     struct myco__journal_loss_check loss_check;
 
+    /* The wait for further records: the last one seen, the deadline, and the iterations so far. */
+    uint64_t gathered_sequence, gather_end_ns;
+    unsigned gather_count;
     struct myco_deferred deferred_work;
     struct myco_timer watermark_timer, retry_timer;
     bool is_closing;

@@ -10,7 +10,7 @@ set(MYCO_SOURCES_PER_OPERATION
   "base/(buf|compress|heap|json|map|mem|metric|parse_units|utf8|value_buffers|varint)"
   "platform/([a-z]+/)?(clock|file\\.|sigpipe|socket|text|thread\\.|wakeup)"
   "(env|wire|net|route|store|stream)/" "core/(bus|client|engine|serve|stream)/" "core/message_dispatch"
-  "core/common/(peers|publish)" "core/outbox/transaction"
+  "core/common/(peers|publish)" "core/outbox/transaction" "core/schedule/(requests|shard_index)"
   "node/loop_queue" "node/api/(async_call|batch|blocking_call|direct_call|publish|redis|stream_publish)")
 # -Os: files in those directories that run only now and then, for example for a new connection, or that mostly wait for
 # the disk, OpenSSL or the host's callbacks.
@@ -19,7 +19,7 @@ set(MYCO_SOURCES_RARELY_RUN
   "route/(detour|flow_control|links|path_switch|session)" "wire/link_frames" "env/(file_ops|uv_disk|uv_file)"
   "store/journal_(loss_check|recover|scrub|segment|snapshot|spill)" "store/shard_fence_epochs"
   "store/shard_(compare|full_sync|large_write|members|partial_copy|recover|snapshot|state_codec|streaming_snapshot)"
-  "stream/(consumer_group_codec|scheduler/|segment_file)"
+  "stream/(consumer_group_codec|segment_file)"
   "stream/pubsub/(drain|fences|interest_sync|lost_messages|slow_subscribers)"
   "core/bus/(queue_policy|service_|topics_policy)"
   "core/serve/(defragment|eviction_policy|fencing|hooks|load_leases|maintenance|memory_pressure|trace|write_behind)"

@@ -73,6 +73,12 @@ MYCO_API void myco_consume_options_init(struct myco_consume_options *options, si
 
 /* ── Calls for runtimes with their own scheduler ─────────────────────────────────────────────── */
 
+/* Calls `cb` once on the event-loop thread. From a callback, it runs after the other callbacks that
+ * are ready, so a binding can wake its scheduler once for all of them. It also runs if the node closes
+ * first, and never goes through a callback queue. `cb` must not be NULL. Fails with MYCO_ECLOSED if the
+ * node is already closing. */
+MYCO_API int myco_post(struct myco *node, void (*cb)(void *data), void *data);
+
 /* A call that is waiting for another node's reply. See myco_change_begin(). */
 struct myco_pending;
 

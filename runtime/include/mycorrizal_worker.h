@@ -25,6 +25,9 @@ MYCO_API int myco_worker_open(
  * with MYCO_ETIMEDOUT. A `wait_ms` of 0 waits without a limit. To run jobs concurrently, call it
  * from several threads.
  *
+ * While the jobs of a queue without limits take less than 5 ms each, the worker takes up to eight of
+ * them ahead, and returns those if you request none for 20 ms. It never takes a last attempt ahead.
+ *
  * `*job` is valid until you pass it to myco_job_finish(), or until the node closes. While you hold
  * the job, the library renews its timeout automatically, so the job may run for longer than that
  * timeout. When the node closes, it returns unfinished jobs to their queues, without using up an

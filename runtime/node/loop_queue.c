@@ -115,3 +115,27 @@ void node_on_loop_wakeup(void *node)
 {
     node_run_posted_tasks(node, false);
 }
+
+struct host_post {
+    struct node_post post;
+    void (*cb)(void *data);
+    void *data;
+};
+
+static void run_host_post(struct myco *node, struct node_post *post, bool closed)
+{
+    struct host_post *call = MYCO_CONTAINER(post, struct host_post, post);
+    (void)node, (void)closed;
+    call->cb(call->data);
+    myco_free(call);
+}
+
+int myco_post(struct myco *node, void (*cb)(void *data), void *data)
+{
+    NODE_REQUIRE(cb, myco_thread_err());
+    struct host_post *call = myco_alloc(sizeof *call);
+    *call = (struct host_post){{.run = run_host_post, .is_unordered = true}, cb, data};
+    int rc = node_post(node, &call->post);
+    if (rc) myco_free(call);
+    return rc;
+}

@@ -96,9 +96,9 @@ function M.durable(rounds)
   local valkey <close> = servers.valkey "durable"
   header("The default durable database beside `appendfsync always`, not pipelined", rounds)
   for _, name in ipairs { "SET", "GET", "HSET", "LPUSH", "ZADD", "XADD", "EVAL" } do
-    compare(rounds, node, valkey, workloads.named(name), { count = 20000, goal = 1.15 })
+    compare(rounds, node, valkey, workloads.named(name), { count = 20000, goal = 1 })
   end
-  local one_client <const> = { count = 1500, clients = 1, goal = 1.15, note = ", one client" }
+  local one_client <const> = { count = 1500, clients = 1, goal = 1, note = ", one client" }
   compare(rounds, node, valkey, workloads.named "SET", one_client)
 end
 

@@ -47,7 +47,7 @@ local function read_members(code)
   for _, line in ipairs(source.lines((body:gsub("/%*.-%*/", unwrap)))) do
     local declaration <const> = line:gsub("/%*.*", ""):match("^%s*(.-)[,;]?%s*$")
     doc = line:match("/%*(.-)%*/") or doc
-    if declaration ~= "" then
+    if declaration ~= "" and declaration ~= "union {" and declaration ~= "}" then
       local name <const> = declaration:match("^[%u%d_]+%f[^%w_]") or declaration:match("%(%*([%w_]+)")
         or declaration:gsub("%[.*", ""):match("([%w_]+)$")
       members[#members + 1], doc = { name = name, code = declaration, doc = doc }, ""

@@ -11,7 +11,7 @@ local NOT_OPERATIONS <const> = {
   ["only convert their arguments"] = "edits_pack query_pack elements_unpack reply_set",
   ["share the asynchronous form of a shorter name"] = "subscribe_with campaign_with",
   ["use only this node's state"] = "join cancel service_health try_get try_publish job_watch",
-  ["are sent in the background"] = "ack nack extend_ack requeue",
+  ["are sent in the background"] = "ack nack extend_ack requeue post",
   ["run on the caller's thread"] = "callback_queue_open callback_queue_run",
   ["control a test cluster"] = [[test_open test_start test_settle test_advance test_step test_crash test_set_link
     test_set_store]],

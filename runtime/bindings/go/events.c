@@ -11,6 +11,8 @@
 struct mygo_queue {
     struct mygo_mutex *mutex;
     uintptr_t wake_pipe;
+    struct myco *node; /* NULL until it has opened. */
+    bool is_signalled; /* The reader was woken for the current events. */
     char *bytes;
     size_t size, capacity;
     size_t event_start; /* The offset of the event that is being written. */
@@ -36,6 +38,13 @@ struct mygo_queue *mygo_queue_new(uintptr_t wake_pipe)
     return queue;
 }
 
+void mygo_queue_set_node(struct mygo_queue *queue, struct myco *node)
+{
+    mygo_mutex_lock(queue->mutex);
+    queue->node = node;
+    mygo_mutex_unlock(queue->mutex);
+}
+
 void mygo_queue_free(struct mygo_queue *queue)
 {
     mygo_mutex_free(queue->mutex);
@@ -49,6 +58,7 @@ struct myco_slice mygo_queue_take(struct mygo_queue *queue)
     struct myco_slice events = {queue->bytes, queue->size};
     queue->bytes = NULL;
     queue->size = queue->capacity = 0;
+    queue->is_signalled = false;
     mygo_mutex_unlock(queue->mutex);
     return events;
 }
@@ -95,14 +105,37 @@ static struct mygo_queue *begin(const struct mygo_target *target, int status, co
     return queue;
 }
 
+static void wake_reader(void *data)
+{
+    struct mygo_queue *queue = data;
+    mygo_mutex_lock(queue->mutex);
+    bool must_wake = queue->size > 0 && !queue->is_signalled;
+    queue->is_signalled |= must_wake;
+    mygo_mutex_unlock(queue->mutex);
+    if (must_wake) require(mygo_write_byte(queue->wake_pipe));
+}
+
+static void set_length_and_unlock(struct mygo_queue *queue)
+{
+    uint64_t length = queue->size - queue->event_start - 2 * sizeof length;
+    memcpy(queue->bytes + queue->event_start + sizeof length, &length, sizeof length);
+    mygo_mutex_unlock(queue->mutex);
+}
+
+/* One commit completes many calls, so the reader is woken after the last of their events. */
 static void end(struct mygo_queue *queue)
 {
-    size_t start = queue->event_start;
-    uint64_t length = queue->size - start - 2 * sizeof length;
-    memcpy(queue->bytes + start + sizeof length, &length, sizeof length);
-    mygo_mutex_unlock(queue->mutex);
-    if (start > 0) return;
-    require(mygo_write_byte(queue->wake_pipe));
+    struct myco *node = queue->node;
+    bool is_first = queue->event_start == 0;
+    set_length_and_unlock(queue);
+    if (is_first && (!node || myco_post(node, wake_reader, queue))) wake_reader(queue);
+}
+
+/* Ends an event that must not wait for the event loop, which may be stalled. */
+static void end_and_wake(struct mygo_queue *queue)
+{
+    set_length_and_unlock(queue);
+    wake_reader(queue);
 }
 
 /* ── Results and handles ── */
@@ -149,9 +182,28 @@ void mygo_on_stream(struct myco_stream *stream, int status, const char *message,
     on_handle(stream, status, message, data);
 }
 
+static void on_attempt_ended(const struct myco_result *result, void *data)
+{
+    if (!result->status) return;
+    struct mygo_queue *queue = begin(data, result->status, result->message);
+    add_number(queue, false);
+    end(queue);
+}
+
 void mygo_on_job(const struct myco_job *job, int status, const char *message, void *data)
 {
-    on_handle(job, status, message, data);
+    /* This comes first, because a goroutine may finish the job as soon as it has the event. */
+    int rc = job ? myco_job_watch(job, on_attempt_ended, data) : 0;
+    struct mygo_queue *queue = begin(data, status, message);
+    add_number(queue, true); /* The event is the result of a request for a job. */
+    if (job) {
+        add_number(queue, (uintptr_t)job);
+        add_bytes(queue, job->id);
+        add_bytes(queue, job->data);
+        add_number(queue, job->attempts);
+    }
+    end(queue);
+    if (rc) on_attempt_ended(&(struct myco_result){rc, myco_strerror(rc)}, data);
 }
 
 /* ── Scans and watches ── */
@@ -214,7 +266,7 @@ void mygo_on_batch(struct myco_batch *batch, void *data)
 
 void mygo_on_closed(void *data)
 {
-    end(begin(data, MYCO_ECLOSED, NULL));
+    end_and_wake(begin(data, MYCO_ECLOSED, NULL));
 }
 
 /* ── Messages ── */
@@ -300,7 +352,7 @@ void mygo_on_failure(const struct myco_failure *failure, void *data)
 {
     struct mygo_queue *queue = begin(data, failure->code, failure->message);
     add_bytes(queue, myco_str(failure->module));
-    end(queue);
+    end_and_wake(queue);
 }
 
 void mygo_on_log(
@@ -311,5 +363,5 @@ void mygo_on_log(
     add_bytes(queue, myco_str(subsystem));
     add_bytes(queue, myco_str(message));
     add_bytes(queue, myco_str(fields));
-    end(queue);
+    end_and_wake(queue);
 }

@@ -25,6 +25,8 @@ struct mygo_target {
 
 /* The queue writes a byte to `wake_pipe` whenever it stops being empty. */
 struct mygo_queue *mygo_queue_new(uintptr_t wake_pipe);
+/* From now on, the byte is written after the node's other ready callbacks have run. */
+void mygo_queue_set_node(struct mygo_queue *queue, struct myco *node);
 void mygo_queue_free(struct mygo_queue *queue);
 
 /* Removes all events. The caller frees the result's `data`. */
@@ -42,6 +44,7 @@ void mygo_on_message(const struct myco_msg *msg, void *data);
 void mygo_on_gap(uint64_t missed, bool ended, void *data);
 void mygo_on_stream(struct myco_stream *stream, int status, const char *message, void *data);
 void mygo_on_records(const struct myco_stream_page *page, void *data);
+/* Also watches the job, and adds a second event if its attempt is lost. */
 void mygo_on_job(const struct myco_job *job, int status, const char *message, void *data);
 void mygo_on_campaign(const struct myco_election_state *duty, void *data);
 void mygo_on_lock(const struct myco_lock_state *state, void *data);

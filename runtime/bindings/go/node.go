@@ -113,6 +113,7 @@ func open(o Options, start func(*arguments, *C.struct_myco_options, **C.struct_m
 		n.log.close()
 		return nil, err
 	}
+	C.mygo_queue_set_node(events.queue, node)
 	n.c, n.name, n.addr = node, C.GoString(C.myco_name(node)), C.GoString(C.myco_listen_address(node))
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
 	n.processors = int32(runtime.GOMAXPROCS(0))

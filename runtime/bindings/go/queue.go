@@ -27,7 +27,7 @@ type JobOptions struct {
 	Timeout     time.Duration // An attempt fails if its node is unresponsive for this long. The default is 1 min.
 	Token       FencingToken
 	Key         string // Selects the limits per key, for example a tenant. See [QueueLimits].
-	// Successor lets Push add a job whose ID is that of a running job. It starts after that job is done or dead.
+	// Successor lets Push add a job whose ID is that of a job that has started. It starts after that job is done or dead.
 	Successor bool
 	// SkipOverlap makes a schedule skip a run while one of its jobs is waiting or running. It excludes Key.
 	SkipOverlap bool

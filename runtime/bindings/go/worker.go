@@ -39,9 +39,11 @@ type Job struct {
 	Data    []byte
 	Attempt int // Starts at 1.
 
-	node *Node
-	mu   sync.Mutex
-	c    *C.struct_myco_job // nil once the attempt has finished.
+	node   *Node
+	ctx    context.Context // The handler's context.
+	cancel context.CancelCauseFunc
+	mu     sync.Mutex
+	c      *C.struct_myco_job // nil once the attempt has finished.
 }
 
 // Work runs the jobs of the queue, one at a time, until the context ends or the node closes. It
@@ -66,43 +68,117 @@ func (q *Queue) Work(ctx context.Context, handler func(context.Context, *Job) er
 	running, stop := context.WithCancel(ctx)
 	defer stop()
 	context.AfterFunc(h.ctx, stop)
-	context.AfterFunc(running, func() { h.close(ErrClosed) }) // This interrupts takeJob.
-	// The outcome of one job and the request for the next are in flight together, and share a commit.
-	awaitOutcome := func() {}
+	context.AfterFunc(running, func() { h.close(ErrClosed) }) // This interrupts a request for a job.
+	r := &jobReceiver{queue: q, ctx: running, taken: make(chan takenJob, 1), outcomes: make(chan outcome, outcomesMax)}
+	r.deliver = r.onEvent
+	if err := q.node.enter(&r.receiver, func(*arguments) C.int { return 0 }); err != nil {
+		return err
+	}
+	defer r.close()
 	for running.Err() == nil {
-		next, err := requestJob(h, worker)
-		awaitOutcome()
-		var job *Job
-		if err == nil {
-			job, err = receiveJob(h, next)
-		}
+		job, err := r.takeJob(h, worker)
 		if err != nil {
 			return cmp.Or(ctx.Err(), err)
 		}
-		awaitOutcome = job.finish(q.name, job.run(running, q.name, handler))
+		r.finish(job, job.run(q.name, handler))
 	}
-	awaitOutcome()
 	return cmp.Or(ctx.Err(), errNodeClosed)
 }
 
-func requestJob(h *handle, worker *C.struct_myco_worker) (*future, error) {
-	f := newFuture()
-	return f, h.enter(&f.receiver, func(a *arguments) C.int {
-		return C.myco_worker_next_async(worker, 0, C.myco_job_cb(C.mygo_on_job), a.data)
-	})
+// A worker goes on while this many outcomes are being recorded, so that they share commits.
+const outcomesMax = 16
+
+type outcome struct {
+	jobID string
+	err   error
 }
 
-// receiveJob never abandons its call, because the library would keep renewing a job that nobody runs.
-func receiveJob(h *handle, f *future) (*Job, error) {
-	e := <-f.done
-	if err := e.status(); err != nil {
-		return nil, err
+type takenJob struct {
+	job *Job
+	err error
+}
+
+// A jobReceiver gets the jobs of one call of Work, and the news that its latest attempt is lost.
+type jobReceiver struct {
+	receiver
+	queue        *Queue
+	ctx          context.Context
+	taken        chan takenJob
+	outcomes     chan outcome
+	outcomeCount int  // Outcomes that are being recorded.
+	latest       *Job // Only the dispatcher uses it.
+	isWatching   bool // The library still has a job of this receiver, until the node closes.
+}
+
+// takeJob never abandons its call, because the library would keep renewing a job that nobody runs.
+func (r *jobReceiver) takeJob(h *handle, worker *C.struct_myco_worker) (*Job, error) {
+	if r.outcomeCount == outcomesMax {
+		r.onOutcome(<-r.outcomes)
 	}
-	j := &Job{node: h.node, c: (*C.struct_myco_job)(e.pointer())}
-	return j, h.node.enter(nil, func(*arguments) C.int { // A closing node frees the job.
-		j.ID = C.GoStringN((*C.char)(j.c.id.data), C.int(j.c.id.size))
-		j.Data = C.GoBytes(j.c.data.data, C.int(j.c.data.size))
-		j.Attempt = int(j.c.attempts)
+	err := h.enter(nil, func(*arguments) C.int {
+		return C.myco_worker_next_async(worker, 0, C.myco_job_cb(C.mygo_on_job), r.data)
+	})
+	for err == nil {
+		select {
+		case next := <-r.taken:
+			return next.job, next.err
+		case o := <-r.outcomes:
+			r.onOutcome(o)
+		}
+	}
+	return nil, err
+}
+
+func (r *jobReceiver) onEvent(e *event) {
+	err := e.status()
+	switch isResult := e.bool(); {
+	case !isResult:
+		r.latest.cancel(err)
+	case err != nil:
+		r.taken <- takenJob{err: err}
+	default:
+		r.latest = &Job{node: r.queue.node, c: (*C.struct_myco_job)(e.pointer())}
+		r.latest.ID, r.latest.Data, r.latest.Attempt = e.string(), e.bytes(), int(e.number())
+		r.latest.ctx, r.latest.cancel = context.WithCancelCause(r.ctx)
+		r.taken <- takenJob{job: r.latest}
+	}
+}
+
+// finish starts to record the result of a job.
+func (r *jobReceiver) finish(j *Job, result jobResult) {
+	j.mu.Lock()
+	job, id := j.c, j.ID
+	j.c = nil
+	j.mu.Unlock()
+	r.outcomeCount++
+	recorded := &receiver{once: true, deliver: func(e *event) { r.outcomes <- outcome{id, e.status()} }}
+	err := j.node.enter(recorded, func(a *arguments) C.int {
+		return C.myco_job_finish_delayed_async(
+			job, result.outcome, a.millis(result.delay), a.note(result.reason), onResult, a.data)
+	})
+	if err != nil {
+		r.isWatching = true
+		r.onOutcome(outcome{id, err})
+	}
+}
+
+func (r *jobReceiver) onOutcome(o outcome) {
+	r.outcomeCount--
+	if o.err != nil && !errors.Is(o.err, ErrNotFound) {
+		r.queue.node.log.Warn("cannot record the outcome of a job, so it may run again",
+			"queue", r.queue.name, "job", o.jobID, "error", o.err)
+	}
+}
+
+func (r *jobReceiver) close() {
+	for r.outcomeCount > 0 {
+		r.onOutcome(<-r.outcomes)
+	}
+	// This fails only if the node is closing, which frees all receivers.
+	_ = r.queue.node.enter(nil, func(*arguments) C.int {
+		if !r.isWatching {
+			r.queue.node.events.remove(&r.receiver)
+		}
 		return 0
 	})
 }
@@ -113,17 +189,14 @@ type jobResult struct {
 	delay   time.Duration
 }
 
-func (j *Job) run(ctx context.Context, queue string, handler func(context.Context, *Job) error) jobResult {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	ended := &receiver{once: true, deliver: func(e *event) { cancel(e.status()) }}
-	err := j.node.enter(ended, func(a *arguments) C.int { return C.myco_job_watch(j.c, onResult, a.data) })
-	if err != nil || ctx.Err() != nil { // The watch fails only if the node is closed.
+func (j *Job) run(queue string, handler func(context.Context, *Job) error) jobResult {
+	defer j.cancel(nil)
+	if j.ctx.Err() != nil {
 		return jobResult{outcome: C.MYCO_JOB_RELEASE}
 	}
 	var result jobResult
 	panicked := guard(j.node.log.Logger, func() error {
-		result = resultOf(ctx, handler(ctx, j))
+		result = resultOf(j.ctx, handler(j.ctx, j))
 		return nil
 	}, "handler", "job", "queue", queue, "job", j.ID)
 	if panicked != nil {
@@ -146,28 +219,6 @@ func resultOf(ctx context.Context, err error) jobResult {
 		return jobResult{outcome: C.MYCO_JOB_RELEASE}
 	}
 	return jobResult{outcome: C.MYCO_JOB_RETRY, reason: err.Error()}
-}
-
-// finish starts to record the result, and returns a function that waits until that has ended.
-func (j *Job) finish(queue string, result jobResult) (wait func()) {
-	j.mu.Lock()
-	job := j.c
-	j.c = nil
-	j.mu.Unlock()
-	f := newFuture()
-	err := j.node.enter(&f.receiver, func(a *arguments) C.int {
-		return C.myco_job_finish_delayed_async(
-			job, result.outcome, a.millis(result.delay), a.note(result.reason), onResult, a.data)
-	})
-	return func() {
-		if err == nil {
-			err = (<-f.done).status()
-		}
-		if err != nil && !errors.Is(err, ErrNotFound) {
-			j.node.log.Warn("cannot record the outcome of a job, so it may run again",
-				"queue", queue, "job", j.ID, "error", err)
-		}
-	}
 }
 
 // Progress reports how far the job is, for display in pulse. It fails with [ErrNotFound] once the job

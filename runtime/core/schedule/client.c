@@ -42,7 +42,8 @@ static bool route_request(struct core_op *op)
     struct myco_core *core = op->core;
     const struct myco_septum_record *septum =
         myco_state_septum_named(core->state, CORE_TIMED_SEPTUM);
-    bool is_take_job = op->value.size && ((const uint8_t *)op->value.data)[0] == MYCO_TIMED_TAKE;
+    uint8_t verb = op->value.size ? op->value.data[0] : 0;
+    bool is_take_job = verb == MYCO_TIMED_TAKE || verb == MYCO_TIMED_TAKE_AHEAD;
     if (is_take_job && core->leave_stage != LEAVE_NONE) {
         core_op_finish_or_retry(op, MYCO_ECLOSED, "cannot take a job: the node is closing", 0);
         return false;

@@ -283,13 +283,6 @@ void core_timed_tick(struct myco_core *core)
     MYCO_METRIC_SET(core->env->metrics, JOBS_DEAD, dead);
 }
 
-bool core_queue_has_worker(struct myco_core *core, const char *queue)
-{
-    char subject[MYCO_SUBJECT_SIZE_MAX + 1];
-    snprintf(subject, sizeof subject, CORE_JOB_SUBJECT_PREFIX "%s", queue);
-    return myco_bus_count_receivers(core->bus, myco_str(subject)) > 0;
-}
-
 void core_timed_add_work(struct core_replica *primary, struct core_pending_work *work)
 {
     struct myco_core *core = primary->core;

@@ -38,6 +38,17 @@ static bool would_start_in_burst(const struct core_replica *replica, struct myco
     return limits.rate || limits.key_rate;
 }
 
+/* A job that is taken ahead may start late, or lose its attempt in a crash without having run. So it
+ * must not count against a limit, and must have a retry left. */
+static bool may_take_ahead(
+    const struct core_replica *replica, struct myco_slice key, const struct myco_timed_record *job)
+{
+    static const struct myco_queue_limits no_limits;
+    struct myco_queue_limits limits =
+        myco_job_queues_find(core_timed_queues(replica), myco_timed_queue_name(key)).limits;
+    return memcmp(&limits, &no_limits, sizeof limits) == 0 && job->attempt_count < job->retries;
+}
+
 /* Finds the job that may start, and sets the request's key. The loop repeats only for a record that
  * a client has written to the septum directly, which the index has not seen yet. */
 static bool choose_next_job(struct core_replica *replica, struct myco_timed_request *request,
@@ -71,15 +82,13 @@ static int log_and_reply(struct myco_core *core, struct core_replica *replica,
     if (step->op == MYCO_TIMED_PUT) myco_timed_record_write(&step->record, &record);
     outcome.value = myco_buf_unchecked_slice(&record);
     if (request->verb == MYCO_TIMED_TAKE && step->op == MYCO_TIMED_PUT) {
+        myco_buf_reserve(&job_reply, 8 + request->key.size + record.size);
         myco_buf_slice(&job_reply, request->key);
         myco_buf_slice(&job_reply, outcome.value);
         outcome.reply_value = myco_buf_unchecked_slice(&job_reply);
     }
     struct core_token reply_token = *token;
     reply_token.deletes_absent = step->was_cancelled;
-    /* If workers are notified before the journal starts its write, a job's start joins that write. */
-    if (outcome.must_log_write && request->verb == MYCO_TIMED_ADD)
-        core_timed_announce_soon(replica);
     int rc = record.failed || job_reply.failed
                  ? MYCO_ENOMEM
                  : core_log_outcome(core, replica, request->key, &outcome, fence, &reply_token);
@@ -209,12 +218,15 @@ int core_serve_timed_request(struct core_replica *replica, const struct core_req
     if (!core_timed_items_are_loaded(replica)) return MYCO_EUNAVAILABLE;
     if (request.verb == MYCO_TIMED_LIST) return core_timed_list(replica, &request, token);
     if (request.verb == MYCO_TIMED_QUEUES) return list_queues(replica, token);
+    bool is_ahead = request.verb == MYCO_TIMED_TAKE_AHEAD;
+    if (is_ahead) request.verb = MYCO_TIMED_TAKE;
     if (request.verb == MYCO_TIMED_TAKE && would_start_in_burst(replica, request.key))
         return MYCO_EUNAVAILABLE;
     char job_key[MYCO_TIMED_KEY_LENGTH_MAX];
     bool exists = request.verb == MYCO_TIMED_TAKE
                       ? choose_next_job(replica, &request, job_key, &timed)
                       : core_timed_read_latest(replica, request.key, &item, &timed);
+    if (exists && is_ahead) exists = may_take_ahead(replica, request.key, &timed);
     if (exists && request.verb == MYCO_TIMED_NOW && is_firing_now(&timed, core_expiry_now(replica)))
         return MYCO_EFULL;
     compute_outcome(replica, &request, exists ? &timed : NULL, 0, &outcome);

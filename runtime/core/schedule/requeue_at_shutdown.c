@@ -1,10 +1,10 @@
 /* Tracks this node's open job attempts, and returns them to their queues at a graceful shutdown. */
 #include "core/schedule/requeue_at_shutdown.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/numbers.h"
 #include "core/schedule/schedule.h"
 #include "core/schedule/schedule_internal.h"
 
@@ -17,6 +17,7 @@ struct job_attempt {
     unsigned timeout_ms;
     unsigned outcomes_in_flight; /* DONE, FAIL and RELEASE operations in flight. */
     bool has_outcome;            /* The worker has finished, even if the report then failed. */
+    bool is_lost;                /* The job was cancelled, or the attempt has timed out. */
     bool tried_requeue; /* On shutdown, this node has tried to return the job to its queue. */
     char queue[MYCO_STATE_NAME_MAX + 1], id[MYCO_SCHEDULE_ID_MAX + 1];
 };
@@ -75,9 +76,8 @@ static void record_taken_job(struct myco_core *core, struct myco_slice reply)
     attempt->fencing_token = job.fence;
     attempt->timeout_ms = job.timeout_ms;
     attempt->expires_ms = now_ms + job.timeout_ms;
-    snprintf(
-        attempt->queue, sizeof attempt->queue, "%.*s", (int)queue.size, (const char *)queue.data);
-    snprintf(attempt->id, sizeof attempt->id, "%.*s", (int)job.id.size, (const char *)job.id.data);
+    memcpy(attempt->queue, queue.data, min_u64(queue.size, MYCO_STATE_NAME_MAX));
+    memcpy(attempt->id, job.id.data, min_u64(job.id.size, MYCO_SCHEDULE_ID_MAX));
     myco_free(myco_map_put(&attempts->open_by_job, myco_hash(key.data, key.size), attempt));
 }
 
@@ -86,13 +86,15 @@ static void update_attempt_after_report(const struct tracked_job_request *operat
     struct job_attempt *attempt = find_attempt(operation);
     bool is_result = operation->verb != MYCO_SCHEDULE_PROGRESS;
     if (!attempt) return;
-    if (status == MYCO_EFENCED || status == MYCO_ENOTFOUND || (is_result && status == 0)) {
+    bool is_lost = status == MYCO_EFENCED || status == MYCO_ENOTFOUND;
+    if (is_result && (is_lost || status == 0)) {
         myco_map_del(&operation->core->scheduler->attempts->open_by_job, operation->job_hash);
         myco_free(attempt);
     } else if (is_result) {
         attempt->outcomes_in_flight--;
         attempt->has_outcome = true;
     } else {
+        attempt->is_lost |= is_lost;
         attempt->expires_ms = myco_now_ms(operation->core->env) + attempt->timeout_ms;
     }
 }
@@ -126,6 +128,14 @@ void core_attempts_track(struct myco_core *core, const struct myco_schedule *req
     core->scheduler->attempts->operations_in_flight++;
     *cb = on_job_operation_result;
     *data = operation;
+}
+
+uint64_t core_attempts_running_token(struct myco_core *core, const char *key)
+{
+    const struct job_attempt *attempt =
+        myco_map_get(&core->scheduler->attempts->open_by_job, myco_hash(key, strlen(key)));
+    if (!attempt || attempt->outcomes_in_flight || attempt->has_outcome) return 0;
+    return attempt->expires_ms >= myco_now_ms(core->env) ? attempt->fencing_token : 0;
 }
 
 static void finish_returning_jobs(void *data)
@@ -203,7 +213,8 @@ void core_attempts_free(struct myco_core *core)
 void core_attempts_add_work(struct myco_core *core, struct core_pending_work *work)
 {
     MYCO_MAP_EACH (const struct job_attempt, attempt, &core->scheduler->attempts->open_by_job)
-        if (!attempt->has_outcome && core_queue_has_worker(core, attempt->queue))
+        if (!attempt->is_lost && !attempt->has_outcome &&
+            core_queue_has_worker(core, attempt->queue))
             CORE_WORK_IN_PROGRESS(work,
                 "the handler of the job %s in the queue %s has not finished", attempt->id,
                 attempt->queue);

@@ -13,3 +13,5 @@ void core_attempts_free(struct myco_core *core);
  * PROGRESS, DONE, FAIL or RELEASE) on the record `key`, and then calls the original. */
 void core_attempts_track(struct myco_core *core, const struct myco_schedule *request,
     const char *key, myco_result_cb *cb, void **data);
+/* Returns the fencing token of this node's attempt at a job, or 0 unless its handler is running. */
+uint64_t core_attempts_running_token(struct myco_core *core, const char *key);

@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/parse_units.h"
+#include "base/slice.h"
 #include "core/schedule/requeue_at_shutdown.h"
 #include "core/schedule/schedule_internal.h"
 #include "stream/scheduler/jobs_and_schedules.h"
@@ -139,12 +141,16 @@ static void write_key(const struct myco_schedule *request, const char *id, char 
     bool is_schedule = request->verb == MYCO_SCHEDULE_CRON ||
                        request->verb == MYCO_SCHEDULE_PAUSE ||
                        request->verb == MYCO_SCHEDULE_RESUME || request->schedule;
-    if (changes_queue_settings(request))
-        snprintf(key, size, "q/%s/", request->queue);
-    else if (request->queue && !is_job_schedule(request))
-        snprintf(key, size, "j/%s/%s", request->queue, id);
-    else
-        snprintf(key, size, "%s/%s", is_schedule ? "c" : "d", id);
+    bool is_settings = changes_queue_settings(request);
+    bool has_queue = request->queue && !is_job_schedule(request);
+    const char *kind = is_settings ? "q/" : has_queue ? "j/" : is_schedule ? "c/" : "d/";
+    char *end = key;
+    myco__bytes_copy(&end, myco_str(kind));
+    if (has_queue) {
+        myco__bytes_copy(&end, myco_str(request->queue));
+        *end++ = '/';
+    }
+    myco_text_copy(end, size - (size_t)(end - key), is_settings ? "" : id);
 }
 
 void core_schedule_encode_record(const struct myco_schedule *request, struct myco_buf *out)
@@ -195,12 +201,13 @@ struct cancel_request {
     void *data;
 };
 
-/* Announces a cancelled job. A worker that misses this learns of it when it reports progress. */
+/* Announces a cancelled job or changed settings. A worker that misses a cancellation learns of it when
+ * it reports progress. */
 static void on_cancelled(const struct myco_result *result, void *data)
 {
     struct cancel_request *cancellation = data;
-    if (!result->status)
-        core_timed_notify_workers(cancellation->core, cancellation->queue, cancellation->id);
+    if (!result->status && result->count)
+        core_timed_announce_cancellation(cancellation->core, cancellation->queue, cancellation->id);
     cancellation->cb(result, cancellation->data);
     myco_free(cancellation);
 }
@@ -211,7 +218,8 @@ static void announce_once_cancelled(
     struct cancel_request *cancellation = myco_alloc(sizeof *cancellation);
     *cancellation = (struct cancel_request){.core = core, .cb = *cb, .data = *data};
     snprintf(cancellation->queue, sizeof cancellation->queue, "%s", request->queue);
-    snprintf(cancellation->id, sizeof cancellation->id, "%s", request->id);
+    snprintf(cancellation->id, sizeof cancellation->id, "%s",
+        changes_queue_settings(request) ? CORE_JOB_SETTINGS_CHANGED : request->id);
     *cb = on_cancelled;
     *data = cancellation;
 }
@@ -232,8 +240,21 @@ static void request_timed_listing(
     myco_core_timed_list(core, &shard_request, request->timeout_ms, cb, data);
 }
 
-void myco_core_schedule(
-    struct myco_core *core, const struct myco_schedule *request, myco_result_cb cb, void *data)
+/* Writes 16 random hex digits. One system call supplies the randomness of many IDs. */
+static void generate_id(struct myco_core *core, char *id)
+{
+    struct core_scheduler *scheduler = core->scheduler;
+    if (!scheduler->random_id_count) {
+        core->env->ops->random(core->env, scheduler->random_ids, sizeof scheduler->random_ids);
+        scheduler->random_id_count = sizeof scheduler->random_ids / sizeof *scheduler->random_ids;
+    }
+    uint64_t number = scheduler->random_ids[--scheduler->random_id_count];
+    for (int i = 0; i < 16; i++, number >>= 4) id[i] = "0123456789abcdef"[number & 15];
+    id[16] = 0;
+}
+
+static void send_operation(struct myco_core *core, const struct myco_schedule *request,
+    bool is_ahead, myco_result_cb cb, void *data)
 {
     static const enum myco_timed_verb verbs[] = {[MYCO_SCHEDULE_PUBLISH] = MYCO_TIMED_ADD,
         [MYCO_SCHEDULE_CRON] = MYCO_TIMED_ADD,
@@ -256,15 +277,16 @@ void myco_core_schedule(
         return;
     }
     if (request->id || request->verb == MYCO_SCHEDULE_TAKE || changes_queue_settings(request))
-        snprintf(id, sizeof id, "%s", request->id ? request->id : "");
+        myco_text_copy(id, sizeof id, request->id ? request->id : "");
     else
-        snprintf(id, sizeof id, "%016llx", (unsigned long long)myco_random_u64(core->env));
+        generate_id(core, id);
     write_key(request, id, key, sizeof key);
     size_t text_size = request->text ? strlen(request->text) : 0;
-    struct myco_timed_request shard_request = {.verb = verbs[request->verb],
+    struct myco_timed_request shard_request = {
+        .verb = is_ahead ? MYCO_TIMED_TAKE_AHEAD : verbs[request->verb],
         .key = myco_str(key),
         .is_due_relative = !request->at_ms,
-        .fence_token = request->fence,
+        .fence_token = request->successor ? core_attempts_running_token(core, key) : request->fence,
         .delay_ms = request->delay_ms,
         .node = core->identity.id,
         .disables_retry = request->final,
@@ -285,13 +307,27 @@ void myco_core_schedule(
         shard_request.record = myco_buf_as_slice(&record);
     }
     if (is_worker_operation(request->verb)) core_attempts_track(core, request, key, &cb, &data);
-    if (request->verb == MYCO_SCHEDULE_CANCEL && request->queue)
+    if (request->queue &&
+        (request->verb == MYCO_SCHEDULE_CANCEL || changes_queue_settings(request)))
         announce_once_cancelled(core, request, &cb, &data);
     struct myco_slice routing_key =
         myco_str(request->queue && !is_job_schedule(request) ? request->queue : id);
     myco_core_send_schedule_request(
         core, routing_key, &shard_request, request->timeout_ms, &request->shown, cb, data);
     myco_buf_free(&record);
+}
+
+void myco_core_schedule(
+    struct myco_core *core, const struct myco_schedule *request, myco_result_cb cb, void *data)
+{
+    send_operation(core, request, false, cb, data);
+}
+
+void myco_core_take_job_ahead(
+    struct myco_core *core, const char *queue, myco_result_cb cb, void *data)
+{
+    send_operation(
+        core, &(struct myco_schedule){.verb = MYCO_SCHEDULE_TAKE, .queue = queue}, true, cb, data);
 }
 
 bool myco_job_decode(struct myco_slice answer, struct myco_job *job)

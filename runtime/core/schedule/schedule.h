@@ -18,6 +18,11 @@ void core_schedule_encode_record(const struct myco_schedule *request, struct myc
 void myco_core_schedule(
     struct myco_core *core, const struct myco_schedule *request, myco_result_cb cb, void *data);
 
+/* Like MYCO_SCHEDULE_TAKE, for a job that cannot start at once. Fails with ENOTFOUND if the queue has
+ * limits, or its next job has no retry left. Needs the cluster feature `job_limits`. */
+void myco_core_take_job_ahead(
+    struct myco_core *core, const char *queue, myco_result_cb cb, void *data);
+
 #define CORE_TIMED_SEPTUM "_timed"
 
 core_request_handler core_serve_timed_request;
@@ -40,7 +45,8 @@ void core_attempts_add_work(struct myco_core *core, struct core_pending_work *wo
 /* The primary's side. Call core_timed_on_logged() after logging a record, and
  * core_timed_on_commit() after each commit. Both need a replica that has an index. */
 void core_timed_on_logged(struct core_replica *replica, struct myco_slice key);
-void core_timed_on_commit(struct core_replica *replica, const struct myco_write *write);
+void core_timed_on_commit(
+    struct core_replica *replica, const struct myco_write *write, uint64_t offset);
 void core_timed_tick(struct myco_core *core); /* Processes the items that are due. */
 void core_timed_add_work(struct core_replica *primary, struct core_pending_work *work);
 

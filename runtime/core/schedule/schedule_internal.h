@@ -21,6 +21,8 @@ struct core_scheduler {
     bool is_changing_timed_septum;        /* The septum _timed is being created or altered. */
     struct myco_list retired_due_indexes; /* Due-time indexes that are being freed. */
     struct core_job_attempts *attempts;
+    uint64_t random_ids[32];
+    unsigned random_id_count; /* How many of them are unused. */
     bool closed;
 };
 
@@ -31,8 +33,9 @@ struct core_scheduler {
 #define CORE_TIMED_PAYLOAD_BYTES_MAX (1024u * 1024)
 #define CORE_TIMED_LISTED_ITEMS_MAX  1000u
 /* The prefix of the subject on which a job queue notifies its workers. An empty message signals
- * that jobs are ready. Any other message is the ID of a job that was cancelled. */
-#define CORE_JOB_SUBJECT_PREFIX "_jobs."
+ * that jobs are ready. Any other message is the ID of a job that was cancelled, or a space, which no ID has, after a change of the settings. */
+#define CORE_JOB_SUBJECT_PREFIX   "_jobs."
+#define CORE_JOB_SETTINGS_CHANGED " "
 
 /* A shard's index, kept while this node serves it (shard_index.c). Delayed messages and schedules
  * enter it when they commit. Jobs and queue settings enter it when they are logged, so the order of
@@ -51,6 +54,8 @@ struct core_due_index {
     uint64_t subscribe_grace_end_ms;
     /* The offset and time of a job's start. It is replaced by a later start once it has committed. */
     uint64_t watched_start_offset, watched_start_ms;
+    /* The records in this range of offsets were indexed when they were logged. */
+    uint64_t indexed_from_offset, indexed_to_offset;
     size_t last_logged_key_size;
     char last_logged_key[MYCO_TIMED_KEY_LENGTH_MAX];
 };
@@ -76,7 +81,7 @@ void core_timed_raise_old_limit(struct myco_core *core, const struct myco_septum
 
 /* Returns the queue name of a schedule that pushes jobs. The result points into `timed`. */
 struct myco_slice core_timed_schedule_queue_name(const struct myco_timed_record *timed);
-void core_timed_notify_workers(struct myco_core *core, const char *queue, const char *cancelled_id);
+void core_timed_announce_cancellation(struct myco_core *core, const char *queue, const char *id);
 void core_timed_drop_index(struct core_replica *replica);
 bool core_queue_has_worker(struct myco_core *core, const char *queue);
 void core_timed_close(struct myco_core *core);

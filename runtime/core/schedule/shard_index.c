@@ -4,7 +4,6 @@
 
 #include "base/hash.h"
 #include "base/numbers.h"
-#include "base/parse_units.h"
 #include "base/system_files.h"
 #include "core/schedule/schedule_internal.h"
 #include "core/serve/serve.h"
@@ -192,19 +191,31 @@ void core_timed_arm_timer(struct core_replica *replica)
     myco_timer_start_at(&core->scheduler->due_timer, due_ns);
 }
 
-void core_timed_notify_workers(struct myco_core *core, const char *queue, const char *cancelled_id)
+static struct myco_slice format_job_subject(
+    char subject[MYCO_SUBJECT_SIZE_MAX + 1], const char *queue)
+{
+    snprintf(subject, MYCO_SUBJECT_SIZE_MAX + 1, CORE_JOB_SUBJECT_PREFIX "%s", queue);
+    return myco_str(subject);
+}
+
+void core_timed_announce_cancellation(struct myco_core *core, const char *queue, const char *id)
 {
     char subject[MYCO_SUBJECT_SIZE_MAX + 1];
-    snprintf(subject, sizeof subject, CORE_JOB_SUBJECT_PREFIX "%s", queue);
-    myco_bus_publish(
-        core->bus, myco_str(subject), myco_str(cancelled_id), myco_bytes(NULL, 0), NULL, NULL);
+    struct myco_msg msg = {.subject = format_job_subject(subject, queue), .data = myco_str(id)};
+    myco_bus_publish_now(core->bus, &msg, NULL, NULL);
+}
+
+bool core_queue_has_worker(struct myco_core *core, const char *queue)
+{
+    char subject[MYCO_SUBJECT_SIZE_MAX + 1];
+    return myco_bus_count_receivers(core->bus, format_job_subject(subject, queue)) > 0;
 }
 
 /* A local worker can take a job during the publish, which may free the queue or the index. */
 static void announce_jobs(void *data)
 {
     struct core_replica *replica = data;
-    char name[MYCO_TIMED_KEY_LENGTH_MAX + 1];
+    char subject[MYCO_SUBJECT_SIZE_MAX + 1];
     for (uint32_t budget = ANNOUNCEMENTS_PER_STEP, count;
          replica->due_index && is_loaded(replica);) {
         if (!budget) {
@@ -213,9 +224,9 @@ static void announce_jobs(void *data)
         }
         const char *queue = myco_job_queues_pop_announcement(core_timed_queues(replica), &count);
         if (!queue) return;
-        myco_text_copy(name, sizeof name, queue);
+        struct myco_msg announcement = {.subject = format_job_subject(subject, queue)};
         for (; count && budget; count--, budget--)
-            core_timed_notify_workers(replica->core, name, NULL);
+            myco_bus_publish_now(replica->core->bus, &announcement, NULL, NULL);
     }
 }
 
@@ -245,10 +256,16 @@ void core_timed_on_logged(struct core_replica *replica, struct myco_slice key)
     if (!myco_timed_queue_name(key).size) return;
     memmove(due_index->last_logged_key, key.data, key.size); /* `key` may belong to the index. */
     due_index->last_logged_key_size = key.size;
+    uint64_t offset = myco_shard_last_offset(replica->shard);
+    if (offset > due_index->indexed_to_offset + 1) due_index->indexed_from_offset = offset;
+    due_index->indexed_to_offset = offset;
     index_record(replica, myco_bytes(due_index->last_logged_key, key.size));
 }
 
-void core_timed_on_commit(struct core_replica *replica, const struct myco_write *write)
+void core_timed_on_commit(
+    struct core_replica *replica, const struct myco_write *write, uint64_t offset)
 {
-    index_record(replica, write->key);
+    const struct core_due_index *due_index = replica->due_index;
+    if (offset < due_index->indexed_from_offset || offset > due_index->indexed_to_offset)
+        index_record(replica, write->key);
 }

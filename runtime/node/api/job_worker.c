@@ -1,10 +1,14 @@
 /* Job workers. If the queue is empty, a request for a job sleeps until a message on `_jobs.QUEUE`
  * announces one. Such a message can be lost, so the request also retries periodically. A timer
  * renews the timeout of a job that was taken until the host finishes it. Only the event loop
- * accesses this state. Each request holds a reference to its worker. */
+ * accesses this state. Each request holds a reference to its worker.
+ *
+ * While its jobs are short, a worker takes a few *spare* jobs ahead, so that it need not wait for a
+ * commit between two jobs. It returns them once the host slows down, or the queue is changed. */
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "base/parse_units.h"
 #include "core/schedule/schedule.h"
 #include "node/call.h"
@@ -12,6 +16,10 @@
 #define EMPTY_POLL_MS        5000 /* Polling finds jobs whose announcement was lost. */
 #define TAKE_JOB_RETRY_MS    500  /* The pause after the queue was unavailable. */
 #define RENEWALS_PER_TIMEOUT 4
+#define SPARE_JOBS_MAX       8
+#define SHORT_JOB_MS         5 /* The longest time from a job to the next request that counts as short. */
+#define SHORT_JOBS_MIN       16 /* Spare jobs are taken after this many short jobs in a row. */
+#define SPARE_HOLD_MS        20 /* Spare jobs return to the queue if none is requested for this long. */
 #define QUEUE_NAME_SIZE      (MYCO_STATE_NAME_MAX + 1)
 #define NOTE_OR_REASON_SIZE  256
 
@@ -21,6 +29,11 @@ struct myco_worker {
     struct myco_list idle_requests; /* Requests waiting for news of a job, oldest first. */
     struct myco_sub *announcements; /* NULL once the worker has stopped. */
     uint64_t announcement_count;    /* Detects a job announced during an attempt to take one. */
+    struct myco_list spare_jobs;    /* In the order in which they were taken. */
+    unsigned spare_count;           /* Includes those that are being taken. */
+    unsigned short_job_count;
+    uint64_t last_job_ms; /* When the host last received a job. */
+    struct myco_timer spare_timer;
     char queue[QUEUE_NAME_SIZE];
 };
 
@@ -38,7 +51,8 @@ struct job_take_request {
 struct job_attempt {
     struct node_handle handle;
     struct myco_list link; /* In node->job_attempts, while the attempt is being renewed. */
-    struct myco_job job;   /* Points into `bytes`. */
+    struct myco_list spare_link;
+    struct myco_job job; /* Points into `bytes`. */
     struct myco_timer renewal_timer;
     int lost_status;       /* ENOTFOUND or EFENCED, once a report has failed in that way. */
     myco_result_cb on_end; /* The callback from myco_job_watch(). NULL once it has been called. */
@@ -130,8 +144,7 @@ static struct job_attempt *start_attempt(
         return NULL;
     }
     myco_text_copy(attempt->queue, sizeof attempt->queue, worker->queue);
-    snprintf(attempt->id, sizeof attempt->id, "%.*s", (int)attempt->job.id.size,
-        (const char *)attempt->job.id.data);
+    memcpy(attempt->id, attempt->job.id.data, min_u64(attempt->job.id.size, MYCO_SCHEDULE_ID_MAX));
     node_handle_register(&attempt->handle, node);
     myco_list_append(&node->job_attempts, &attempt->link);
     uint64_t period_ms = attempt->job.timeout_ms / RENEWALS_PER_TIMEOUT + 1;
@@ -299,6 +312,71 @@ static void wake_idle_take_request(struct myco_worker *worker)
         take_job(MYCO_CONTAINER(worker->idle_requests.next, struct job_take_request, link));
 }
 
+/* ── Spare jobs ── */
+
+static struct job_attempt *pop_spare_job(struct myco_worker *worker)
+{
+    struct myco_list *link = myco_list_pop(&worker->spare_jobs);
+    worker->spare_count -= link != NULL;
+    return link ? MYCO_CONTAINER(link, struct job_attempt, spare_link) : NULL;
+}
+
+/* If the call fails, the node is closing, and returns its jobs itself. */
+static void return_spare_jobs(void *data)
+{
+    struct myco_worker *worker = data;
+    worker->short_job_count = 0;
+    myco_timer_stop(&worker->spare_timer);
+    for (struct job_attempt *attempt; (attempt = pop_spare_job(worker));)
+        myco_job_finish_async(&attempt->job, MYCO_JOB_RELEASE, NULL, NULL, NULL);
+}
+
+/* A failure only ends the taking of spare jobs. The next request reports any error that persists. */
+static void on_spare_job_taken(const struct myco_result *result, void *data)
+{
+    struct myco_worker *worker = data;
+    bool has_job = !result->status && !worker->handle.node->is_closing;
+    struct job_attempt *attempt = has_job ? start_attempt(worker, result->value, NULL) : NULL;
+    if (attempt) {
+        myco_list_append(&worker->spare_jobs, &attempt->spare_link);
+        if (!myco_timer_active(&worker->spare_timer))
+            myco_timer_start(&worker->spare_timer, SPARE_HOLD_MS, 0);
+        if (!worker->announcements) return_spare_jobs(worker);
+        wake_idle_take_request(worker);
+    } else {
+        worker->spare_count--;
+        worker->short_job_count = 0;
+    }
+    node_handle_unref(&worker->handle);
+}
+
+static void take_spare_jobs(struct myco_worker *worker)
+{
+    struct myco *node = worker->handle.node;
+    if (worker->short_job_count < SHORT_JOBS_MIN || !worker->announcements) return;
+    if (!myco_state_feature(node->core->state, MYCO_FEATURE_JOB_LIMITS)) return;
+    for (; worker->spare_count < SPARE_JOBS_MAX; worker->spare_count++) {
+        node_handle_ref(&worker->handle);
+        myco_core_take_job_ahead(node->core, worker->queue, on_spare_job_taken, worker);
+    }
+}
+
+/* ── Requests ── */
+
+/* Hands over the oldest job that the worker has taken. */
+static void complete_with_job(struct job_take_request *request)
+{
+    struct myco_worker *worker = request->worker;
+    struct job_attempt *attempt = pop_spare_job(worker);
+    worker->last_job_ms = now_ms(worker);
+    if (myco_list_empty(&worker->spare_jobs))
+        myco_timer_stop(&worker->spare_timer);
+    else
+        myco_timer_start(&worker->spare_timer, SPARE_HOLD_MS, 0);
+    take_spare_jobs(worker);
+    complete_request(request, &attempt->job, 0, "");
+}
+
 static void wait_for_job(struct job_take_request *request, const struct myco_result *result)
 {
     struct myco_worker *worker = request->worker;
@@ -306,7 +384,10 @@ static void wait_for_job(struct job_take_request *request, const struct myco_res
     uint64_t current_ms = now_ms(worker), pause_ms = has_no_job ? EMPTY_POLL_MS : TAKE_JOB_RETRY_MS;
     bool missed_announcement =
         has_no_job && request->announcement_count != worker->announcement_count;
-    if (current_ms >= request->deadline_ms) {
+    worker->short_job_count = 0;
+    if (!myco_list_empty(&worker->spare_jobs)) {
+        complete_with_job(request);
+    } else if (current_ms >= request->deadline_ms) {
         if (missed_announcement) wake_idle_take_request(worker);
         complete_request(request, NULL, has_no_job ? MYCO_ETIMEDOUT : result->status,
             has_no_job ? "no job became ready in time" : result->message);
@@ -333,9 +414,15 @@ static void on_job_taken(const struct myco_result *result, void *data)
         complete_request(request, NULL, status, result->message);
     } else {
         struct myco_err err = {0};
-        const struct job_attempt *attempt = start_attempt(worker, result->value, &err);
+        struct job_attempt *attempt = start_attempt(worker, result->value, &err);
         wake_idle_take_request(worker); /* One notification may stand for several ready jobs. */
-        complete_request(request, attempt ? &attempt->job : NULL, err.code, err.message);
+        if (attempt) {
+            myco_list_append(&worker->spare_jobs, &attempt->spare_link);
+            worker->spare_count++;
+            complete_with_job(request);
+        } else {
+            complete_request(request, NULL, err.code, err.message);
+        }
     }
 }
 
@@ -356,6 +443,8 @@ static void take_job(void *data)
         complete_request(request, NULL, MYCO_ECLOSED, "cannot take a job: the worker has stopped");
     else if (node->is_closing || !node->core)
         complete_request(request, NULL, MYCO_ECLOSED, "the node is closing");
+    else if (!myco_list_empty(&worker->spare_jobs))
+        complete_with_job(request);
     else
         myco_core_schedule(node->core, &take_request, on_job_taken, request);
 }
@@ -367,8 +456,13 @@ static void begin_request(struct myco *node, struct node_post *post, bool closed
         complete_request(request, NULL, MYCO_ECLOSED, "the node is closing");
         return;
     }
-    request->deadline_ms =
-        request->wait_ms ? now_ms(request->worker) + request->wait_ms : UINT64_MAX;
+    struct myco_worker *worker = request->worker;
+    uint64_t current_ms = now_ms(worker);
+    if (current_ms - worker->last_job_ms > SHORT_JOB_MS)
+        worker->short_job_count = 0;
+    else if (worker->short_job_count < SHORT_JOBS_MIN)
+        worker->short_job_count++;
+    request->deadline_ms = request->wait_ms ? current_ms + request->wait_ms : UINT64_MAX;
     myco_list_init(&request->link);
     myco_timer_init(&request->timer, myco_uv_env(node->env), take_job, request);
     take_job(request);
@@ -451,8 +545,8 @@ int myco_worker_next(
     return rc;
 }
 
-/* Handles a queue notification. An empty one announces a new job. Otherwise it has the ID of a
- * cancelled job, and the worker sends a progress report to have the queue confirm that. */
+/* Handles a queue notification. An empty one announces a new job. Otherwise the queue was
+ * changed. If the message is the ID of a job, a progress report confirms its cancellation. */
 static void on_announcement(const struct myco_msg *msg, void *data)
 {
     struct myco_worker *worker = data;
@@ -461,6 +555,7 @@ static void on_announcement(const struct myco_msg *msg, void *data)
         wake_idle_take_request(worker);
         return;
     }
+    return_spare_jobs(worker);
     MYCO_LIST_EACH (link, &worker->handle.node->job_attempts) {
         struct job_attempt *attempt = MYCO_CONTAINER(link, struct job_attempt, link);
         struct myco_slice id = attempt->job.id;
@@ -478,6 +573,8 @@ static int start_worker(struct myco *node, struct node_handle *handle, struct my
     int rc =
         myco_subscribe(node, subject, NULL, on_announcement, worker, &worker->announcements, err);
     myco_list_init(&worker->idle_requests);
+    myco_list_init(&worker->spare_jobs);
+    myco_timer_init(&worker->spare_timer, myco_uv_env(node->env), return_spare_jobs, worker);
     if (rc == 0) myco_list_append(&node->workers, &worker->link);
     return rc;
 }
@@ -489,6 +586,7 @@ static void stop_worker(struct myco *node, struct node_handle *handle)
     myco_unsubscribe(worker->announcements, NULL, NULL);
     worker->announcements = NULL;
     myco_list_remove(&worker->link);
+    return_spare_jobs(worker);
     while (!myco_list_empty(&worker->idle_requests)) wake_idle_take_request(worker);
 }
 

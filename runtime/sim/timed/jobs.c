@@ -145,7 +145,12 @@ static void poll_for_jobs(void *data)
             .queue = SIM_JOBS_QUEUE,
             .timeout_ms = 5000};
         attempt->deadline = sim_deadline_of(node, request.timeout_ms);
-        myco_core_schedule(node->core, &request, on_job_taken, attempt);
+        if (i == 1 && myco_state_feature(node->core->state, MYCO_FEATURE_JOB_LIMITS)) {
+            attempt->deadline = sim_deadline_of(node, node->core->options.timeout_ms);
+            myco_core_take_job_ahead(node->core, SIM_JOBS_QUEUE, on_job_taken, attempt);
+        } else {
+            myco_core_schedule(node->core, &request, on_job_taken, attempt);
+        }
     }
     myco_sim_schedule(world->sim, JOB_POLL_INTERVAL_MS * MYCO_SIM_MS, poll_for_jobs, jobs);
 }

@@ -7,6 +7,8 @@
 
 #include "base/cron.h"
 
+#define USUAL_FIELDS_SIZE 128 /* Reserved beside the payload, so that one allocation is enough. */
+
 enum { SKIPS_OVERLAP = 1, MAY_FOLLOW = 2, IS_CANCELLED = 4, ALL_FLAGS = 7 };
 
 struct myco_slice myco_timed_queue_name(struct myco_slice key)
@@ -106,6 +108,7 @@ static bool has_job_options(const struct myco_timed_record *timed)
 
 void myco_timed_record_write(const struct myco_timed_record *timed, struct myco_buf *out)
 {
+    myco_buf_reserve(out, USUAL_FIELDS_SIZE + timed->data.size);
     myco_buf_u8(out, (uint8_t)timed->kind);
     myco_buf_u64(out, timed->due_ms);
     myco_buf_u64(out, timed->created_ms);
@@ -210,11 +213,12 @@ enum myco_feature myco_timed_request_required_feature(const struct myco_timed_re
     if (request->verb == MYCO_TIMED_ADD) return myco_timed_record_required_feature(request->record);
     if (request->verb == MYCO_TIMED_RELEASE) return MYCO_FEATURE_JOB_CONTROL;
     bool is_for_queue = myco_timed_key_is_of_kind(request->key, MYCO_TIMED_QUEUE);
-    return is_for_queue || request->verb == MYCO_TIMED_POSTPONE ? MYCO_FEATURE_JOB_LIMITS : 0;
+    return is_for_queue || request->verb >= MYCO_TIMED_POSTPONE ? MYCO_FEATURE_JOB_LIMITS : 0;
 }
 
 void myco_timed_request_write(const struct myco_timed_request *request, struct myco_buf *out)
 {
+    myco_buf_reserve(out, USUAL_FIELDS_SIZE + request->record.size);
     myco_buf_u8(out, (uint8_t)request->verb);
     myco_buf_slice(out, request->key);
     myco_buf_slice(out, request->record);

@@ -205,7 +205,9 @@ static void add_job(struct myco_timed_outcome *out, const struct myco_timed_requ
     const struct myco_timed_record *current, const struct myco_timed_context *context)
 {
     struct myco_timed_record *job = &out->record;
-    if (current && current->state != MYCO_JOB_DEAD) {
+    if (job->may_follow && request->fence_token && (!current || current->is_cancelled)) {
+        set_error(out, MYCO_ENOTFOUND, "cannot push a successor: the running job was cancelled");
+    } else if (current && current->state != MYCO_JOB_DEAD) {
         /* An outbox may deliver a successor after the attempt that pushed it has ended. */
         bool has_started = current->fence_token != 0;
         bool follows = has_started && !current->successor.record.size &&

@@ -80,17 +80,18 @@ enum myco_timed_verb {
     MYCO_TIMED_FAIL,
     MYCO_TIMED_LIST, /* LIST and QUEUES only read. See core/schedule/requests.c. */
     MYCO_TIMED_QUEUES,
-    MYCO_TIMED_RELEASE, /* The job waits again, and the attempt is not counted. */
-    MYCO_TIMED_POSTPONE /* Like RELEASE, with a delay. */
+    MYCO_TIMED_RELEASE,   /* The job waits again, and the attempt is not counted. */
+    MYCO_TIMED_POSTPONE,  /* Like RELEASE, with a delay. */
+    MYCO_TIMED_TAKE_AHEAD /* Like TAKE, for a worker that is still busy. */
 };
-#define MYCO_TIMED_VERB_MAX MYCO_TIMED_POSTPONE
+#define MYCO_TIMED_VERB_MAX MYCO_TIMED_TAKE_AHEAD
 
 struct myco_timed_request {
     enum myco_timed_verb verb;
     struct myco_slice key;
     struct myco_slice record; /* For ADD. Its due_ms is a delay if `is_due_relative` is set. */
     bool is_due_relative;
-    uint64_t fence_token; /* For TOUCH, DONE and FAIL: the attempt's token. */
+    uint64_t fence_token; /* The token of the attempt that reports, or adds its successor. */
     uint64_t delay_ms;    /* For POSTPONE, and for FAIL, where 0 selects the job's backoff. */
     uint64_t node;        /* For TAKE: the node that takes the job. */
     bool disables_retry;  /* For FAIL: do not retry. */

@@ -335,6 +335,42 @@ static void test_late_successor(enum myco_schedule_operation verb)
     myco_sim_free(trio.sim);
 }
 
+static void test_successor_of_cancelled_job(unsigned concurrency)
+{
+    struct myco_schedule next = {.verb = MYCO_SCHEDULE_PUSH, .id = "1", .successor = true};
+    start_with_limits((struct myco_queue_limits){.concurrency = concurrency});
+    push("1", NULL);
+    struct answer job = take();
+    require((struct myco_schedule){.verb = MYCO_SCHEDULE_CANCEL, .id = "1"});
+    report(&job, MYCO_SCHEDULE_PROGRESS, 0);
+    is_int(
+        request(1, next).status, MYCO_ENOTFOUND, "a cancelled handler cannot continue its chain");
+    report(&job, MYCO_SCHEDULE_DONE, 0);
+    is_int(request(1, next).count, 1, "once it has ended, the chain can be started again");
+    myco_sim_free(trio.sim);
+}
+
+static int take_ahead(void)
+{
+    struct answer answer = {0};
+    myco_core_take_job_ahead(trio.nodes[1].core, QUEUE, on_answer, &answer);
+    await(is_set, &answer.done, "an answer");
+    return answer.status;
+}
+
+static void test_taking_ahead(void)
+{
+    start_with_limits((struct myco_queue_limits){.rate = 1000});
+    push("1", NULL);
+    require((struct myco_schedule){.verb = MYCO_SCHEDULE_PUSH, .id = "2", .retries = -1});
+    is_int(take_ahead(), MYCO_ENOTFOUND, "no job is taken ahead from a queue with limits");
+    require((struct myco_schedule){.verb = MYCO_SCHEDULE_LIMIT});
+    is_int(take_ahead(), 0, "but from one without");
+    is_int(take_ahead(), MYCO_ENOTFOUND, "unless the attempt is the job's last");
+    is_str(take_all(), "2 ", "which a free worker gets");
+    myco_sim_free(trio.sim);
+}
+
 static void test_overlap(void)
 {
     struct myco_schedule list = {.verb = MYCO_SCHEDULE_LIST};
@@ -382,6 +418,9 @@ int main(void)
     test_successor();
     test_late_successor(MYCO_SCHEDULE_FAIL);
     test_late_successor(MYCO_SCHEDULE_POSTPONE);
+    test_successor_of_cancelled_job(0);
+    test_successor_of_cancelled_job(1);
+    test_taking_ahead();
     test_overlap();
     test_old_default("kind=durable hyphae=8 entries=2000000", 16000000, "an old default is raised");
     test_old_default("kind=durable hyphae=8 entries=500", 500, "any other limit is kept");

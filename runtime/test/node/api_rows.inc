@@ -423,6 +423,7 @@ CHECK(myco_slice_from_str, myco_slice_from_str("abc").size == 3 && !myco_slice_f
 CHECK(myco_redis_database, myco_redis_database(3) == MYCO_REDIS_DATABASE(3))
 CHECK(myco_constant, !myco_constant(NULL, &(int64_t){0}))
 CALL(myco_change_awaited, 0, SEPTUM, &PUT, OPTIONS(myco_change_options), DONE(on_result), DATA)
+ELSEWHERE(myco_post, "test_api_spare_jobs.c")
 ELSEWHERE(myco_change_begin, "test_api_direct.c")
 ELSEWHERE(myco_change_wait, "test_api_direct.c")
 INIT(myco_options, MYCO_OPTIONS_INIT)

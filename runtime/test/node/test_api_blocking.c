@@ -159,6 +159,15 @@ static void test_outcomes(struct myco_worker *worker)
     is_int(job->attempts, 1, "that did not use up an attempt");
     if (myco_job_finish(job, MYCO_JOB_DONE, NULL, &err)) bail_out("%s", err.message);
 
+    job = push_and_take(worker, "later", 0);
+    is_int(myco_job_finish_delayed(job, MYCO_JOB_RELEASE, 1, NULL, &err), 0, "a job is postponed");
+    job = next_job(worker);
+    is_int(job->attempts, 1, "without using up an attempt");
+    uint64_t timeout_at_ms = listed(2, "due_ms");
+    is_int(myco_job_finish_delayed(job, MYCO_JOB_RETRY, 3600000, NULL, &err), 0, "it fails");
+    ok(listed(1, "due_ms") > timeout_at_ms + 3000000, "with the handler's delay");
+    if (on_job_queue(MYCO_SCHEDULE_CANCEL, "later", 0)) bail_out("cannot cancel a job");
+
     is_int(myco_job_finish(push_and_take(worker, "poison", 0), MYCO_JOB_FAIL, NULL, &err), 0,
         "a job fails permanently");
     is_int(listed(4, "attempts"), 1, "it is dead after one attempt");

@@ -1,0 +1,145 @@
+/* A worker takes jobs ahead while they are short. The handlers run on the event loop, so that they
+ * are short even on a busy machine. */
+#include "api_kit.h"
+
+#define JOB_COUNT   200
+#define HANDLED_MAX 100
+
+static struct myco *node;
+static struct myco_err err;
+
+static struct run {
+    const char *queue;
+    struct myco_worker *worker;
+    void (*then)(void); /* Runs in place of the request that follows the last job. */
+    unsigned handled_count, misplaced_count;
+    uint64_t running_max;
+    struct kit_result ended;
+} run;
+
+static struct myco_schedule operation(enum myco_schedule_operation verb)
+{
+    return (struct myco_schedule){
+        .size = sizeof(struct myco_schedule), .verb = verb, .queue = run.queue};
+}
+
+static void note_running(const struct myco_result *result, void *data)
+{
+    (void)data;
+    if (result->count > __atomic_load_n(&run.running_max, __ATOMIC_RELAXED))
+        __atomic_store_n(&run.running_max, result->count, __ATOMIC_RELAXED);
+}
+
+static void count_running(myco_result_cb cb, void *data)
+{
+    struct myco_schedule list = operation(MYCO_SCHEDULE_LIST);
+    list.states = 2;
+    if (myco_schedule_async(node, &list, cb, data)) bail_out("cannot list the jobs");
+}
+
+static bool has_number(const struct myco_job *job, unsigned number)
+{
+    return job->data.size == sizeof number && memcmp(job->data.data, &number, sizeof number) == 0;
+}
+
+static void on_job(const struct myco_job *job, int status, const char *message, void *data)
+{
+    (void)data;
+    if (status || run.handled_count == HANDLED_MAX) {
+        kit_done(&(struct myco_result){.status = status, .message = message}, &run.ended);
+        return;
+    }
+    run.misplaced_count += !has_number(job, run.handled_count++);
+    count_running(note_running, NULL);
+    if (myco_job_finish_async(job, MYCO_JOB_DONE, NULL, NULL, NULL))
+        bail_out("cannot finish a job");
+    if (run.handled_count == HANDLED_MAX)
+        run.then();
+    else if (myco_worker_next_async(run.worker, 0, on_job, NULL))
+        bail_out("cannot request a job");
+}
+
+static int handle_jobs(const char *queue, void (*then)(void))
+{
+    run = (struct run){.queue = queue, .then = then};
+    for (unsigned i = 0; i < JOB_COUNT; i++) {
+        struct myco_schedule push = operation(MYCO_SCHEDULE_PUSH);
+        push.data = myco_bytes(&i, sizeof i);
+        if (myco_schedule_async(node, &push, NULL, NULL)) bail_out("cannot push a job");
+    }
+    if (myco_worker_open(node, queue, &run.worker, &err) ||
+        myco_worker_next_async(run.worker, 0, on_job, NULL))
+        bail_out("cannot start the worker");
+    return kit_result_wait(&run.ended);
+}
+
+static void store_count(const struct myco_result *result, void *done)
+{
+    kit_done(&(struct myco_result){.status = result->status ? result->status : (int)result->count,
+                 .message = ""},
+        done);
+}
+
+static bool has_no_running_job(void *data)
+{
+    struct kit_result count = {0};
+    (void)data;
+    count_running(store_count, &count);
+    return kit_result_wait(&count) == 0;
+}
+
+static void signal_end(void *data)
+{
+    kit_done(&(struct myco_result){.message = ""}, data);
+}
+
+static void end_run(void)
+{
+    if (myco_post(node, signal_end, &run.ended)) bail_out("cannot post a call");
+}
+
+static void stop_worker(void)
+{
+    myco_worker_stop(run.worker);
+    end_run();
+}
+
+static void test_return(const char *queue, void (*then)(void))
+{
+    struct myco_worker *other;
+    const struct myco_job *job;
+    is_int(handle_jobs(queue, then), 0, "a %s worker has run its jobs", queue);
+    is_int(run.misplaced_count, 0, "in order");
+    ok(kit_poll(has_no_running_job, NULL, KIT_WAIT_MS), "it returns its spare jobs");
+    ok(__atomic_load_n(&run.running_max, __ATOMIC_RELAXED) > 2, "of which it had taken several");
+    if (myco_worker_open(node, queue, &other, &err) || myco_worker_next(other, 0, &job, &err))
+        bail_out("%s", err.message);
+    ok(has_number(job, HANDLED_MAX) && job->attempts == 1, "they keep their place and attempts");
+}
+
+static void on_paused(const struct myco_result *result, void *data)
+{
+    (void)data;
+    if (result->status || myco_worker_next_async(run.worker, 50, on_job, NULL))
+        bail_out("cannot pause the queue");
+}
+
+static void pause_queue(void)
+{
+    struct myco_schedule pause = operation(MYCO_SCHEDULE_PAUSE);
+    if (myco_schedule_async(node, &pause, on_paused, NULL)) bail_out("cannot pause the queue");
+}
+
+int main(void)
+{
+    node = kit_single("solo");
+    test_return("slowed", end_run);
+    test_return("stopped", stop_worker);
+    is_int(handle_jobs("paused", pause_queue), MYCO_ETIMEDOUT, "no spare job starts after a pause");
+    is_int(myco_post(node, NULL, NULL), MYCO_EINVAL, "a posted call requires a callback");
+    myco_ref(node);
+    myco_close(node);
+    is_int(myco_post(node, signal_end, NULL), MYCO_ECLOSED, "and an open node");
+    myco_unref(node);
+    return plan_done();
+}

@@ -69,7 +69,8 @@ void myco_core_send_schedule_request(struct myco_core *core, struct myco_slice r
 {
     struct core_op *op = core_op_new(core, MYCO_REQUEST_TIMED, 0, timeout_ms, cb, data);
     op->is_write = !myco_timed_request_is_query(request);
-    op->is_unordered = request->verb >= MYCO_TIMED_TAKE; /* A worker's request. */
+    /* The verbs from TAKE on are a worker's requests. */
+    op->is_unordered = request->verb >= MYCO_TIMED_TAKE && !request->follows_push;
     myco_timed_request_write(request, &op->value);
     op->is_keyed = true;
     core_op_set_fence(op, fence);

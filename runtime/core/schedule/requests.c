@@ -94,7 +94,7 @@ static int log_and_reply(struct myco_core *core, struct core_replica *replica,
                  : core_log_outcome(core, replica, request->key, &outcome, fence, &reply_token);
     if (rc == 0 && request->verb == MYCO_TIMED_TAKE)
         count_start(replica, request->key, step->record.job_key);
-    if (rc == 0 && outcome.must_log_write) core_timed_on_logged(replica, request->key);
+    if (rc == 0 && outcome.must_log_write) core_timed_index_last_record(replica, request->key);
     myco_buf_free(&record);
     myco_buf_free(&job_reply);
     return rc;

@@ -18,6 +18,7 @@ struct job_attempt {
     unsigned outcomes_in_flight; /* DONE, FAIL and RELEASE operations in flight. */
     bool has_outcome;            /* The worker has finished, even if the report then failed. */
     bool is_lost;                /* The job was cancelled, or the attempt has timed out. */
+    bool has_successor;          /* This node has pushed one during the attempt. */
     bool tried_requeue; /* On shutdown, this node has tried to return the job to its queue. */
     char queue[MYCO_STATE_NAME_MAX + 1], id[MYCO_SCHEDULE_ID_MAX + 1];
 };
@@ -130,12 +131,23 @@ void core_attempts_track(struct myco_core *core, const struct myco_schedule *req
     *data = operation;
 }
 
-uint64_t core_attempts_running_token(struct myco_core *core, const char *key)
+static struct job_attempt *attempt_at(struct myco_core *core, const char *key)
 {
-    const struct job_attempt *attempt =
-        myco_map_get(&core->scheduler->attempts->open_by_job, myco_hash(key, strlen(key)));
+    return myco_map_get(&core->scheduler->attempts->open_by_job, myco_hash(key, strlen(key)));
+}
+
+uint64_t core_attempts_on_successor(struct myco_core *core, const char *key)
+{
+    struct job_attempt *attempt = attempt_at(core, key);
     if (!attempt || attempt->outcomes_in_flight || attempt->has_outcome) return 0;
+    attempt->has_successor = true;
     return attempt->expires_ms >= myco_now_ms(core->env) ? attempt->fencing_token : 0;
+}
+
+bool core_attempts_has_successor(struct myco_core *core, const char *key)
+{
+    const struct job_attempt *attempt = attempt_at(core, key);
+    return attempt && attempt->has_successor;
 }
 
 static void finish_returning_jobs(void *data)

@@ -13,5 +13,8 @@ void core_attempts_free(struct myco_core *core);
  * PROGRESS, DONE, FAIL or RELEASE) on the record `key`, and then calls the original. */
 void core_attempts_track(struct myco_core *core, const struct myco_schedule *request,
     const char *key, myco_result_cb *cb, void **data);
-/* Returns the fencing token of this node's attempt at a job, or 0 unless its handler is running. */
-uint64_t core_attempts_running_token(struct myco_core *core, const char *key);
+/* Notes that this node pushes a successor of a job. Returns the fencing token of its attempt at that
+ * job, or 0 unless the handler is running. */
+uint64_t core_attempts_on_successor(struct myco_core *core, const char *key);
+/* If so, the job must end after that push, which would otherwise take it for cancelled. */
+bool core_attempts_has_successor(struct myco_core *core, const char *key);

@@ -286,7 +286,9 @@ static void send_operation(struct myco_core *core, const struct myco_schedule *r
         .verb = is_ahead ? MYCO_TIMED_TAKE_AHEAD : verbs[request->verb],
         .key = myco_str(key),
         .is_due_relative = !request->at_ms,
-        .fence_token = request->successor ? core_attempts_running_token(core, key) : request->fence,
+        .fence_token = request->successor ? core_attempts_on_successor(core, key) : request->fence,
+        .follows_push =
+            request->verb == MYCO_SCHEDULE_DONE && core_attempts_has_successor(core, key),
         .delay_ms = request->delay_ms,
         .node = core->identity.id,
         .disables_retry = request->final,

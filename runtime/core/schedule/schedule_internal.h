@@ -68,6 +68,9 @@ struct myco_timed_context core_timed_make_context(struct core_replica *replica);
 /* Reads the latest version of a record, even if uncommitted. Returns false if there is none. */
 bool core_timed_read_latest(const struct core_replica *replica, struct myco_slice key,
     struct myco_table_item *item, struct myco_timed_record *timed);
+/* Like core_timed_on_logged(), but the log's last record must be a write to `key` alone. The commit
+ * of that record then need not index it again. */
+void core_timed_index_last_record(struct core_replica *replica, struct myco_slice key);
 void core_timed_arm_timer(struct core_replica *replica);
 /* Notifies the workers of available jobs, later in this loop iteration. */
 void core_timed_announce_soon(struct core_replica *replica);

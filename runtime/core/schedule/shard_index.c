@@ -256,10 +256,17 @@ void core_timed_on_logged(struct core_replica *replica, struct myco_slice key)
     if (!myco_timed_queue_name(key).size) return;
     memmove(due_index->last_logged_key, key.data, key.size); /* `key` may belong to the index. */
     due_index->last_logged_key_size = key.size;
+    index_record(replica, myco_bytes(due_index->last_logged_key, key.size));
+}
+
+void core_timed_index_last_record(struct core_replica *replica, struct myco_slice key)
+{
+    struct core_due_index *due_index = replica->due_index;
+    if (!myco_timed_queue_name(key).size) return;
     uint64_t offset = myco_shard_last_offset(replica->shard);
     if (offset > due_index->indexed_to_offset + 1) due_index->indexed_from_offset = offset;
     due_index->indexed_to_offset = offset;
-    index_record(replica, myco_bytes(due_index->last_logged_key, key.size));
+    core_timed_on_logged(replica, key);
 }
 
 void core_timed_on_commit(

@@ -350,6 +350,75 @@ static void test_successor_of_cancelled_job(unsigned concurrency)
     myco_sim_free(trio.sim);
 }
 
+static void send_request(unsigned host, struct myco_schedule operation, struct answer *answer)
+{
+    operation.size = sizeof operation;
+    operation.queue = operation.subject ? NULL : QUEUE;
+    myco_core_schedule(trio.nodes[host].core, &operation, on_answer, answer);
+}
+
+static bool has_other_primary(void *old_primary)
+{
+    return timed_septum()->shards[0].set.primary != *(uint64_t *)old_primary;
+}
+
+/* Returns the status of a successor's push, which waits for a failover. The job ends `delay_ms` after
+ * that failover, when the push may still be waiting for its retry. */
+static int push_successor_and_end_job(unsigned delay_ms)
+{
+    struct answer earlier = {0}, next = {0};
+    start_with_limits((struct myco_queue_limits){0});
+    uint64_t old_primary = timed_septum()->shards[0].set.primary;
+    int primary = core_trio_primary(&trio, timed_septum()->id);
+    if (primary == 0) bail_out("the worker's node is the primary");
+    push("1", NULL);
+    struct answer job = request(0, (struct myco_schedule){.verb = MYCO_SCHEDULE_TAKE});
+    myco_sim_crash_kind(trio.sim, (unsigned)primary, MYCO_SIM_KILL);
+    myco_sim_run_for(trio.sim, 50);
+    send_request(0, (struct myco_schedule){.verb = MYCO_SCHEDULE_PUSH, .id = "0"}, &earlier);
+    send_request(
+        0, (struct myco_schedule){.verb = MYCO_SCHEDULE_PUSH, .id = "1", .successor = true}, &next);
+    await(has_other_primary, &old_primary, "the failover");
+    myco_sim_run_for(trio.sim, delay_ms);
+    require((struct myco_schedule){.verb = MYCO_SCHEDULE_DONE, .id = "1", .fence = job.job.fence});
+    await(is_set, &next.done, "the push");
+    myco_sim_free(trio.sim);
+    return next.status;
+}
+
+static void test_successor_before_outcome(void)
+{
+    int status = 0;
+    for (unsigned delay_ms = 0; delay_ms < 20 && !status; delay_ms++)
+        status = push_successor_and_end_job(delay_ms);
+    is_int(status, 0, "a job's end does not overtake its successor, and pass for a cancellation");
+}
+
+/* A job is indexed again without a new record, as it also is after a write has failed. */
+static void test_message_before_reindexed_job(void)
+{
+    struct answer damaged = {0}, published = {0}, taken = {0};
+    struct myco_bus_sub *sub;
+    unsigned message_count = 0;
+    start_with_limits((struct myco_queue_limits){0});
+    unsigned primary = (unsigned)core_trio_primary(&trio, timed_septum()->id);
+    struct myco_core *core = trio.nodes[primary].core;
+    myco_bus_subscribe(core->bus, myco_str("later"), myco_bytes(NULL, 0), count_message,
+        &message_count, &sub, NULL);
+    push("1", NULL);
+    myco_core_put(core, timed_septum()->id, myco_str("j/" QUEUE "/1"), myco_str("no job"),
+        &(struct myco_put_options){0}, on_answer, &damaged);
+    send_request(primary,
+        (struct myco_schedule){.verb = MYCO_SCHEDULE_PUBLISH, .subject = "later", .delay_ms = 100},
+        &published);
+    send_request(primary, (struct myco_schedule){.verb = MYCO_SCHEDULE_TAKE}, &taken);
+    myco_sim_run_for(trio.sim, 5000);
+    ok(published.done && !published.status && taken.status == MYCO_ENOTFOUND,
+        "a delayed message is logged just before a job is indexed again");
+    is_int(message_count, 1, "it is published");
+    myco_sim_free(trio.sim);
+}
+
 static int take_ahead(void)
 {
     struct answer answer = {0};
@@ -420,6 +489,8 @@ int main(void)
     test_late_successor(MYCO_SCHEDULE_POSTPONE);
     test_successor_of_cancelled_job(0);
     test_successor_of_cancelled_job(1);
+    test_successor_before_outcome();
+    test_message_before_reindexed_job();
     test_taking_ahead();
     test_overlap();
     test_old_default("kind=durable hyphae=8 entries=2000000", 16000000, "an old default is raised");

@@ -227,6 +227,9 @@ int core_serve_timed_request(struct core_replica *replica, const struct core_req
                       ? choose_next_job(replica, &request, job_key, &timed)
                       : core_timed_read_latest(replica, request.key, &item, &timed);
     if (exists && is_ahead) exists = may_take_ahead(replica, request.key, &timed);
+    if (exists && is_ahead)
+        myco_job_queues_note_taken_ahead(
+            core_timed_queues(replica), myco_timed_queue_name(request.key), timed.priority);
     if (exists && request.verb == MYCO_TIMED_NOW && is_firing_now(&timed, core_expiry_now(replica)))
         return MYCO_EFULL;
     compute_outcome(replica, &request, exists ? &timed : NULL, 0, &outcome);

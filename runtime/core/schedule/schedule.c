@@ -219,7 +219,7 @@ static void announce_once_cancelled(
     *cancellation = (struct cancel_request){.core = core, .cb = *cb, .data = *data};
     snprintf(cancellation->queue, sizeof cancellation->queue, "%s", request->queue);
     snprintf(cancellation->id, sizeof cancellation->id, "%s",
-        changes_queue_settings(request) ? CORE_JOB_SETTINGS_CHANGED : request->id);
+        changes_queue_settings(request) ? CORE_JOB_QUEUE_CHANGED : request->id);
     *cb = on_cancelled;
     *data = cancellation;
 }

@@ -33,9 +33,9 @@ struct core_scheduler {
 #define CORE_TIMED_PAYLOAD_BYTES_MAX (1024u * 1024)
 #define CORE_TIMED_LISTED_ITEMS_MAX  1000u
 /* The prefix of the subject on which a job queue notifies its workers. An empty message signals
- * that jobs are ready. Any other message is the ID of a job that was cancelled, or a space, which no ID has, after a change of the settings. */
-#define CORE_JOB_SUBJECT_PREFIX   "_jobs."
-#define CORE_JOB_SETTINGS_CHANGED " "
+ * that jobs are ready. Any other message is the ID of a job that was cancelled, or a space, which no ID has, if the settings have changed or jobs that were taken ahead must return. */
+#define CORE_JOB_SUBJECT_PREFIX "_jobs."
+#define CORE_JOB_QUEUE_CHANGED  " "
 
 /* A shard's index, kept while this node serves it (shard_index.c). Delayed messages and schedules
  * enter it when they commit. Jobs and queue settings enter it when they are logged, so the order of

@@ -222,9 +222,14 @@ static void announce_jobs(void *data)
             core_timed_announce_soon(replica);
             return;
         }
-        const char *queue = myco_job_queues_pop_announcement(core_timed_queues(replica), &count);
+        bool recalls_jobs;
+        const char *queue =
+            myco_job_queues_pop_announcement(core_timed_queues(replica), &count, &recalls_jobs);
         if (!queue) return;
         struct myco_msg announcement = {.subject = format_job_subject(subject, queue)};
+        struct myco_msg recall = {
+            .subject = announcement.subject, .data = myco_str(CORE_JOB_QUEUE_CHANGED)};
+        if (recalls_jobs) myco_bus_publish_now(replica->core->bus, &recall, NULL, NULL);
         for (; count && budget; count--, budget--)
             myco_bus_publish_now(replica->core->bus, &announcement, NULL, NULL);
     }

@@ -118,7 +118,7 @@ int myco_bus_publish(struct myco_bus *bus, struct myco_slice subject, struct myc
 int myco_bus_publish_message(
     struct myco_bus *bus, const struct myco_msg *msg, size_t *receivers, struct myco_err *err);
 /* Like myco_bus_publish_message(), but delivers to local subscribers before it returns, without a
- * copy, unless earlier messages are still queued. Do not call it from a callback. */
+ * copy, unless earlier messages are still queued. Do not call it from a callback of the bus. */
 int myco_bus_publish_now(
     struct myco_bus *bus, const struct myco_msg *msg, size_t *receivers, struct myco_err *err);
 /* Like myco_bus_publish_now() or, unless `deliver_now` is set, myco_bus_publish_message(). The

@@ -35,6 +35,8 @@ struct job_queue {
     struct myco_list stale_link, announcement_link;
     uint32_t counts[MYCO_JOB_DEAD + 1];
     uint32_t announcement_count;
+    uint64_t ahead_rank; /* The worst rank of a job that was taken ahead, or 0. */
+    bool recalls_jobs;   /* A job with a better rank has become ready since. */
     bool is_paused, has_settings, could_start_job;
     char name[MYCO_TIMED_KEY_LENGTH_MAX + 1];
 };
@@ -219,12 +221,15 @@ bool myco_job_queues_has_announcement(const struct myco_job_queues *queues)
     return !myco_list_empty(&queues->announcements);
 }
 
-const char *myco_job_queues_pop_announcement(struct myco_job_queues *queues, uint32_t *count)
+const char *myco_job_queues_pop_announcement(
+    struct myco_job_queues *queues, uint32_t *count, bool *recalls_jobs)
 {
     for (struct myco_list *link; (link = myco_list_pop(&queues->announcements));) {
         struct job_queue *queue = MYCO_CONTAINER(link, struct job_queue, announcement_link);
         *count = queue->announcement_count;
+        *recalls_jobs = queue->recalls_jobs;
         queue->announcement_count = 0;
+        queue->recalls_jobs = false;
         if (can_start_job(queue)) return queue->name;
     }
     return NULL;
@@ -265,9 +270,26 @@ void myco_queued_job_remove(struct myco_queued_job *job)
     update_group_and_queue(job->group, false);
 }
 
+static uint64_t rank_of(int32_t priority)
+{
+    return (uint64_t)INT32_MAX - (uint64_t)priority;
+}
+
+void myco_job_queues_note_taken_ahead(
+    struct myco_job_queues *queues, struct myco_slice name, int32_t priority)
+{
+    struct job_queue *queue = find_queue(queues, name);
+    queue->ahead_rank = max_u64(queue->ahead_rank, rank_of(priority));
+}
+
 void myco_queued_job_mark_ready(struct myco_queued_job *job)
 {
-    uint64_t rank = (uint64_t)INT32_MAX - (uint64_t)job->priority;
+    struct job_queue *queue = job->group->queue;
+    uint64_t rank = rank_of(job->priority);
+    if (rank < queue->ahead_rank) {
+        queue->ahead_rank = 0;
+        queue->recalls_jobs = true;
+    }
     myco_heap_put(&job->group->ready_jobs, &job->ready_node, rank);
     update_group_and_queue(job->group, true);
 }

@@ -1,5 +1,7 @@
 /* A worker takes jobs ahead while they are short. The handlers run on the event loop, so that they
  * are short even on a busy machine. */
+#include <uv.h>
+
 #include "api_kit.h"
 
 #define JOB_COUNT   200
@@ -12,8 +14,9 @@ static struct run {
     const char *queue;
     struct myco_worker *worker;
     void (*then)(void); /* Runs in place of the request that follows the last job. */
+    int last_priority;  /* Of the job after the last one. */
     unsigned handled_count, misplaced_count;
-    uint64_t running_max;
+    uint64_t running_max, stalled_fence;
     struct kit_result ended;
 } run;
 
@@ -46,6 +49,7 @@ static void on_job(const struct myco_job *job, int status, const char *message, 
 {
     (void)data;
     if (status || run.handled_count == HANDLED_MAX) {
+        run.last_priority = job ? job->priority : 0;
         kit_done(&(struct myco_result){.status = status, .message = message}, &run.ended);
         return;
     }
@@ -117,17 +121,54 @@ static void test_return(const char *queue, void (*then)(void))
     ok(has_number(job, HANDLED_MAX) && job->attempts == 1, "they keep their place and attempts");
 }
 
-static void on_paused(const struct myco_result *result, void *data)
+static void request_job(const struct myco_result *result, void *data)
 {
     (void)data;
-    if (result->status || myco_worker_next_async(run.worker, 50, on_job, NULL))
-        bail_out("cannot pause the queue");
+    if (result->status || myco_worker_next_async(run.worker, 200, on_job, NULL))
+        bail_out("cannot request a job");
 }
 
 static void pause_queue(void)
 {
     struct myco_schedule pause = operation(MYCO_SCHEDULE_PAUSE);
-    if (myco_schedule_async(node, &pause, on_paused, NULL)) bail_out("cannot pause the queue");
+    if (myco_schedule_async(node, &pause, request_job, NULL)) bail_out("cannot pause the queue");
+}
+
+static void push_urgent_job(void)
+{
+    struct myco_schedule push = operation(MYCO_SCHEDULE_PUSH);
+    push.priority = 1;
+    if (myco_schedule_async(node, &push, request_job, NULL)) bail_out("cannot push a job");
+}
+
+static void on_job_after_stall(
+    const struct myco_job *job, int status, const char *message, void *data)
+{
+    bool is_fresh = job && has_number(job, HANDLED_MAX) && job->fence > run.stalled_fence;
+    (void)data;
+    kit_done(&(struct myco_result){status     ? status
+                                   : is_fresh ? 0
+                                              : MYCO_EFENCED,
+                 message},
+        &run.ended);
+}
+
+/* The request is posted first, so it runs before the timer that returns the spare jobs. */
+static void stall_loop(const struct myco_result *result, void *data)
+{
+    struct myco_job latest;
+    (void)data;
+    if (!myco_job_decode(result->value, &latest)) bail_out("cannot take a job");
+    run.stalled_fence = latest.fence;
+    if (myco_worker_next_async(run.worker, 0, on_job_after_stall, NULL))
+        bail_out("cannot request a job");
+    uv_sleep(300);
+}
+
+static void take_fence_and_stall(void)
+{
+    struct myco_schedule take = operation(MYCO_SCHEDULE_TAKE);
+    if (myco_schedule_async(node, &take, stall_loop, NULL)) bail_out("cannot take a job");
 }
 
 int main(void)
@@ -136,6 +177,9 @@ int main(void)
     test_return("slowed", end_run);
     test_return("stopped", stop_worker);
     is_int(handle_jobs("paused", pause_queue), MYCO_ETIMEDOUT, "no spare job starts after a pause");
+    ok(handle_jobs("urgent", push_urgent_job) == 0 && run.last_priority == 1,
+        "a job with a higher priority overtakes the spare jobs");
+    is_int(handle_jobs("stalled", take_fence_and_stall), 0, "after a stall, they are taken anew");
     is_int(myco_post(node, NULL, NULL), MYCO_EINVAL, "a posted call requires a callback");
     myco_ref(node);
     myco_close(node);

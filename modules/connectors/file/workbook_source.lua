@@ -12,9 +12,8 @@ local function reader_settings(options, context)
     sheet = options.sheet, header = options.header, columns = options.columns, types = options.types,
     decimal = options.decimal, declared = options.declared,
     log = function(level, message, template)
-      local kind <const> = template or level
-      if last_messages[kind] ~= message then context.log(level, message) end
-      last_messages[kind] = message
+      if last_messages[template] ~= message then context.log(level, message) end
+      last_messages[template] = message
     end,
   }
 end

@@ -49,8 +49,9 @@ local function shared_failures(run, source, range, failures)
   local by_step <const>, shared <const> = {}, {}
   if run.plan.failures == "stop" or failures[1].edge then return failures end
   for _, failure in ipairs(failures) do
-    local list <const> = failure.step == source.step.name and shared or by_step[failure.step] or {}
-    list[#list + 1], by_step[failure.step] = failure, list ~= shared and list or nil
+    local step <const> = failure.step ~= source.step.name and failure.step -- A reader's failure may name no step.
+    if step then by_step[step] = by_step[step] or {} end
+    table.insert(step and by_step[step] or shared, failure)
   end
   for step, list in pairs(by_step) do
     local edges <const> = retry_failed_records.target_edges({ plan = run.plan, edges = source.edges }, { step = step })

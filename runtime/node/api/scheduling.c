@@ -45,7 +45,8 @@ int myco_schedule_async(
     request->base = (struct node_request){
         .begin = begin_schedule, .release = release_schedule, .cb = cb, .data = data};
     struct myco_schedule copied;
-    if (!NODE_COPY_OPTIONS(copied, myco_schedule, later, &request->argument_error) &&
+    if (!myco_copy_options(&copied, sizeof copied, offsetof(struct myco_schedule, key), later,
+            "myco_schedule", &request->argument_error) &&
         !core_schedule_check(&copied, &request->argument_error)) {
         request->operation = copied;
         myco_buf_bytes(&request->payload, copied.data.data, copied.data.size);

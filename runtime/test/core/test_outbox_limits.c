@@ -73,7 +73,8 @@ static void test_rejected_items(void)
     } cases[] = {
         {{"any", .job_timeout_ms = 1}, MYCO_EINVAL, "a message with a job's timeout"},
         {{"any", .backoff_ms = 1}, MYCO_EINVAL, "a message with a job's backoff"},
-        {{.queue = "q", .key = myco_str("k")}, MYCO_EINVAL, "a job with a key"},
+        {{.queue = "q", .key = zeros(MYCO_JOB_KEY_MAX + 1)}, MYCO_EINVAL, "a job with a long key"},
+        {{"any", .key = myco_str("k"), .delay_ms = 1}, MYCO_EINVAL, "a delayed message with a key"},
         {{long_subject}, MYCO_EINVAL, "a long subject"},
         {{long_subject + 200}, MYCO_ENORESPONDERS, "a subject that no stream stores"},
         {{"any", .data = zeros(250001)}, MYCO_ETOOBIG, "a message above the node's limit"},

@@ -281,7 +281,7 @@ ELSEWHERE(myco_job_watch, "test_api_blocking.c")
 ELSEWHERE(myco_job_finish, "test_api_blocking.c")
 ELSEWHERE(myco_job_finish_async, "test_api_blocking.c")
 ELSEWHERE(myco_job_finish_delayed, "test_api_blocking.c")
-ELSEWHERE(myco_job_finish_delayed_async, "test_api_blocking.c")
+ELSEWHERE(myco_job_finish_delayed_async, "test_api_stalled_loop.c")
 ELSEWHERE(myco_worker_stop, "test_api_blocking.c")
 CHECK(myco_worker_close, (myco_worker_close(NULL), true))
 

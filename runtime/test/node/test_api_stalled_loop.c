@@ -13,9 +13,15 @@
 /* The objects that these calls use up. */
 static struct objects spare;
 static struct myco_lock *released_lock;
+static const struct myco_job *second_job;
 static struct myco_load *loads[2];
 static struct myco_batch *batch;
 static struct myco_callback_queue *queue;
+
+static void on_posted(void *data)
+{
+    (void)data;
+}
 
 static int push_to_lua(void)
 {
@@ -41,6 +47,9 @@ static int push_to_lua(void)
     X(myco_job_progress_async, myco_job_progress_async(spare.job, 5, "a", DONE(on_result), DATA))  \
     X(myco_job_finish_async,                                                                       \
         myco_job_finish_async(spare.job, MYCO_JOB_DONE, NULL, DONE(on_result), DATA))              \
+    X(myco_job_finish_delayed_async, myco_job_finish_delayed_async(second_job, MYCO_JOB_RELEASE,   \
+                                         1, NULL, DONE(on_result), DATA))                          \
+    X(myco_post, myco_post(live.node, on_posted, NULL))                                            \
     X(myco_worker_stop, (myco_worker_stop(spare.worker), 0))                                       \
     X(myco_lock_release_async, myco_lock_release_async(released_lock, 0, DONE(on_result), DATA))
 #define CLOSERS(X)                                                                                 \
@@ -122,6 +131,8 @@ static void open_spare_objects(void)
         myco_schedule(node, &PUSH("spare"), NULL, &err) ||
         myco_worker_open(node, "spare", &spare.worker, &err) ||
         myco_worker_next(spare.worker, 0, &spare.job, &err) ||
+        myco_schedule(node, &PUSH("spare"), NULL, &err) ||
+        myco_worker_next(spare.worker, 0, &second_job, &err) ||
         !kit_wait(has_loads_and_batch, NULL, KIT_WAIT_MS))
         bail_out("cannot create the objects: %s", err.message);
 }

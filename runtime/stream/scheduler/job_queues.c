@@ -226,11 +226,11 @@ const char *myco_job_queues_pop_announcement(
 {
     for (struct myco_list *link; (link = myco_list_pop(&queues->announcements));) {
         struct job_queue *queue = MYCO_CONTAINER(link, struct job_queue, announcement_link);
-        *count = queue->announcement_count;
+        *count = can_start_job(queue) ? queue->announcement_count : 0;
         *recalls_jobs = queue->recalls_jobs;
         queue->announcement_count = 0;
         queue->recalls_jobs = false;
-        if (can_start_job(queue)) return queue->name;
+        if (*count || *recalls_jobs) return queue->name;
     }
     return NULL;
 }

@@ -58,7 +58,8 @@ uint64_t myco_job_queues_next_ms(const struct myco_job_queues *queues);
 bool myco_job_queues_has_announcement(const struct myco_job_queues *queues);
 /* Returns the name of a queue in which jobs have become available, and sets *count to the number
  * of workers to wake. Returns NULL if there is none. The name is valid until the next change.
- * *recalls_jobs is set if one of them has a higher priority than a job that was taken ahead. */
+ * *recalls_jobs is set if one of them has a higher priority than a job that was taken ahead.
+ * That also holds if it has been taken since, perhaps as a spare job, and *count is then 0. */
 const char *myco_job_queues_pop_announcement(
     struct myco_job_queues *queues, uint32_t *count, bool *recalls_jobs);
 void myco_job_queues_note_taken_ahead(

@@ -6,6 +6,7 @@
 
 #define JOB_COUNT   200
 #define HANDLED_MAX 100
+#define SPARE_COUNT 8
 
 static struct myco *node;
 static struct myco_err err;
@@ -15,7 +16,7 @@ static struct run {
     struct myco_worker *worker;
     void (*then)(void); /* Runs in place of the request that follows the last job. */
     int last_priority;  /* Of the job after the last one. */
-    unsigned handled_count, misplaced_count;
+    unsigned handled_count, misplaced_count, reply_count;
     uint64_t running_max, stalled_fence;
     struct kit_result ended;
 } run;
@@ -63,10 +64,10 @@ static void on_job(const struct myco_job *job, int status, const char *message, 
         bail_out("cannot request a job");
 }
 
-static int handle_jobs(const char *queue, void (*then)(void))
+static int handle_jobs_of(const char *queue, unsigned job_count, void (*then)(void))
 {
     run = (struct run){.queue = queue, .then = then};
-    for (unsigned i = 0; i < JOB_COUNT; i++) {
+    for (unsigned i = 0; i < job_count; i++) {
         struct myco_schedule push = operation(MYCO_SCHEDULE_PUSH);
         push.data = myco_bytes(&i, sizeof i);
         if (myco_schedule_async(node, &push, NULL, NULL)) bail_out("cannot push a job");
@@ -75,6 +76,11 @@ static int handle_jobs(const char *queue, void (*then)(void))
         myco_worker_next_async(run.worker, 0, on_job, NULL))
         bail_out("cannot start the worker");
     return kit_result_wait(&run.ended);
+}
+
+static int handle_jobs(const char *queue, void (*then)(void))
+{
+    return handle_jobs_of(queue, JOB_COUNT, then);
 }
 
 static void store_count(const struct myco_result *result, void *done)
@@ -141,6 +147,33 @@ static void push_urgent_job(void)
     if (myco_schedule_async(node, &push, request_job, NULL)) bail_out("cannot push a job");
 }
 
+/* Waits for both the push and the job that was requested with it. */
+static void request_second_job(const struct myco_result *result, void *data)
+{
+    if (result->status) bail_out("%s", result->message);
+    if (++run.reply_count < 2) return;
+    if (run.last_priority)
+        end_run();
+    else
+        request_job(result, data);
+}
+
+static void on_first_job(const struct myco_job *job, int status, const char *message, void *data)
+{
+    run.last_priority = job ? job->priority : 0;
+    request_second_job(&(struct myco_result){.status = status, .message = message}, data);
+}
+
+/* The request takes the urgent job ahead before it is announced, which leaves no job ready. */
+static void push_urgent_job_and_request(void)
+{
+    struct myco_schedule push = operation(MYCO_SCHEDULE_PUSH);
+    push.priority = 1;
+    if (myco_schedule_async(node, &push, request_second_job, NULL) ||
+        myco_worker_next_async(run.worker, 0, on_first_job, NULL))
+        bail_out("cannot push and request a job");
+}
+
 static void on_job_after_stall(
     const struct myco_job *job, int status, const char *message, void *data)
 {
@@ -179,6 +212,9 @@ int main(void)
     is_int(handle_jobs("paused", pause_queue), MYCO_ETIMEDOUT, "no spare job starts after a pause");
     ok(handle_jobs("urgent", push_urgent_job) == 0 && run.last_priority == 1,
         "a job with a higher priority overtakes the spare jobs");
+    ok(handle_jobs_of("drained", HANDLED_MAX + SPARE_COUNT, push_urgent_job_and_request) == 0 &&
+            run.last_priority == 1,
+        "even if it is taken ahead itself");
     is_int(handle_jobs("stalled", take_fence_and_stall), 0, "after a stall, they are taken anew");
     is_int(myco_post(node, NULL, NULL), MYCO_EINVAL, "a posted call requires a callback");
     myco_ref(node);

@@ -29,8 +29,7 @@ struct myco_worker {
     unsigned spare_count;           /* Includes those that are being taken. */
     unsigned short_job_count;
     bool wants_spare_jobs;
-    uint64_t return_count; /* How often spare jobs were returned. */
-    uint64_t last_job_ms;  /* When the host last received a job. */
+    uint64_t last_job_ms; /* When the host last received a job. */
     struct myco_timer spare_timer;
     char queue[QUEUE_NAME_SIZE];
 };
@@ -41,7 +40,7 @@ struct job_take_request {
     struct myco_worker *worker;
     struct myco_timer timer;
     unsigned wait_ms;
-    uint64_t deadline_ms, announcement_count, return_count;
+    uint64_t deadline_ms, announcement_count;
     myco_job_cb cb;
     void *data;
 };
@@ -81,7 +80,6 @@ static void return_spare_jobs(void *data)
     struct myco_worker *worker = data;
     worker->short_job_count = 0;
     worker->wants_spare_jobs = false;
-    worker->return_count += worker->spare_count > 0;
     myco_timer_stop(&worker->spare_timer);
     for (struct job_attempt *attempt; (attempt = pop_spare_job(worker));) node_job_return(attempt);
 }
@@ -107,11 +105,11 @@ static void on_spare_job_taken(const struct myco_result *result, void *data)
             myco_timer_start(&worker->spare_timer, SPARE_HOLD_MS, 0);
         if (!worker->wants_spare_jobs) return_spare_jobs(worker);
         return_old_spare_jobs(worker, STALL_MS);
-        wake_idle_take_request(worker);
     } else {
         worker->spare_count--;
         worker->short_job_count = 0;
     }
+    wake_idle_take_request(worker);
     node_handle_unref(&worker->handle);
 }
 
@@ -129,11 +127,9 @@ static void take_spare_jobs(struct myco_worker *worker)
 
 /* ── Requests ── */
 
-/* Hands over the oldest job that the worker has taken. */
-static void complete_with_job(struct job_take_request *request)
+static void complete_with_job(struct job_take_request *request, struct job_attempt *attempt)
 {
     struct myco_worker *worker = request->worker;
-    struct job_attempt *attempt = pop_spare_job(worker);
     worker->last_job_ms = now_ms(worker);
     if (myco_list_empty(&worker->spare_jobs))
         myco_timer_stop(&worker->spare_timer);
@@ -152,7 +148,7 @@ static void wait_for_job(struct job_take_request *request, const struct myco_res
         has_no_job && request->announcement_count != worker->announcement_count;
     worker->short_job_count = 0;
     if (!myco_list_empty(&worker->spare_jobs)) {
-        complete_with_job(request);
+        complete_with_job(request, pop_spare_job(worker));
     } else if (current_ms >= request->deadline_ms) {
         if (missed_announcement) wake_idle_take_request(worker);
         complete_request(request, NULL, has_no_job ? MYCO_ETIMEDOUT : result->status,
@@ -184,16 +180,10 @@ static void on_job_taken(const struct myco_result *result, void *data)
         struct job_attempt *attempt =
             node_job_attempt_start(worker->handle.node, worker->queue, result->value, &err);
         wake_idle_take_request(worker); /* One notification may stand for several ready jobs. */
-        if (attempt && request->return_count != worker->return_count) {
-            node_job_return(attempt); /* The returned jobs come before this one. */
-            take_job(request);
-        } else if (attempt) {
-            myco_list_append(&worker->spare_jobs, &attempt->spare_link);
-            worker->spare_count++;
-            complete_with_job(request);
-        } else {
+        if (attempt)
+            complete_with_job(request, attempt);
+        else
             complete_request(request, NULL, err.code, err.message);
-        }
     }
 }
 
@@ -206,7 +196,6 @@ static void take_job(void *data)
     myco_timer_stop(&request->timer);
     myco_list_remove(&request->link);
     request->announcement_count = worker->announcement_count;
-    request->return_count = worker->return_count;
     struct myco *node = worker->handle.node;
     struct myco_err err;
     if (node_check_not_stopped(node, &err))
@@ -216,7 +205,9 @@ static void take_job(void *data)
     else if (node->is_closing || !node->core)
         complete_request(request, NULL, MYCO_ECLOSED, "the node is closing");
     else if (!myco_list_empty(&worker->spare_jobs))
-        complete_with_job(request);
+        complete_with_job(request, pop_spare_job(worker));
+    else if (worker->spare_count && myco_list_empty(&worker->idle_requests))
+        myco_list_append(&worker->idle_requests, &request->link); /* Those in flight come first. */
     else
         myco_core_schedule(node->core, &take_request, on_job_taken, request);
 }

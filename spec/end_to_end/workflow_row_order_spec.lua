@@ -218,7 +218,8 @@ describe("the retry of a failed record", function()
         from generate_series(10, 1500) n;
       update users set name = 'd' where id % 200 = 0]]
     run(source, BROKEN, replica)
-    assert.equal("other", sqlite("copy.db", "select name from users where id < 10 union select name from notes"))
+    -- Without a key, an update is a delete and an insert. Only the delete waits for the failed row.
+    assert.equal("good\nother", sqlite("copy.db", "select name from users where id < 10 union select name from notes"))
     request "request_replay"
     run(source, REPAIRED, replica)
     assert.equal("", states())

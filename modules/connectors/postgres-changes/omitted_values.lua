@@ -89,7 +89,7 @@ function M.complete_update(handle, update)
   if not table_copy and not update.is_needed then return handle.decoder:complete(handle.batch) end
   local ok, message, code = wait_until_commit_visible(handle, update.transaction)
   if not ok then return nil, message, code end
-  local relation = table_copy and table_copy.table
+  local relation = table_copy and table_copy.table or nil
   for _, candidate in ipairs(relation and {} or handle.tables) do
     if candidate.oid == update.oid then relation = candidate end
   end

@@ -93,7 +93,7 @@ function M.plan(plan)
   local function role_sql(role, path)
     return append_sql(db, ("role %s in %s"):format(db:quote_name(role), database_sql), path, schemas)
   end
-  local sql, user_path = append_sql(db, database_sql, default_path, schemas), nil
+  local sql <const>, user_path = append_sql(db, database_sql, default_path, schemas), nil
   if is_owner ~= "t" then
     for_others[1], user_path = sql, default_path
   elseif sql then
@@ -102,8 +102,8 @@ function M.plan(plan)
   for _, row in ipairs(db:query(ROLES_SQL)) do
     if row[1] == user then user_path = row[2] else for_others[#for_others + 1] = role_sql(row[1], row[2]) end
   end
-  sql = user_path and role_sql(user, user_path)
-  if sql then plan:add("position", nil, "set the search_path of the role " .. user, sql) end
+  local user_sql <const> = user_path and role_sql(user, user_path)
+  if user_sql then plan:add("position", nil, "set the search_path of the role " .. user, user_sql) end
   if for_others[1] then
     plan:note(nil, "search_path", nil, "some other roles must name the schema of each table. If the application uses "
       .. "one, run as an administrator: " .. table.concat(for_others, "; "))

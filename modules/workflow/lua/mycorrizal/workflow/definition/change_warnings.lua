@@ -53,7 +53,7 @@ end
 local function try_delete(step)
   if step_inputs.mentions(step, "delete") or step_inputs.mentions(step, "_table") then return nil end
   local engine <const>, keys <const> = record.engine(), replica_paths.keys_after(step) or {}
-  local delete <const> = { _op = "delete" }
+  local delete <const> = { _op = "delete" } ---@type table<string, string|integer>
   for key in pairs(keys) do delete[key] = 1 end
   local batch <const> = engine:rows { delete }
   assert(engine:steps { plan.to_engine_step(step) }):run(batch)

@@ -60,7 +60,7 @@ local function translate_function(context, tokens, index)
   if name == "length" then name = context.from == "postgres" and "char_length" or "octet_length" end
   if context.is_folded and name == "upper" then name = "lower" end
   local spec <const> = not (context.is_folded and name == "md5") and FUNCTIONS[name]
-  local sql = spec and spec[FUNCTION_INDEXES[context.to]]
+  local sql = spec and spec[FUNCTION_INDEXES[context.to]] or nil
   if name == "nextval" and arguments then
     sql = context.sequence(arguments[1].kind == "string" and arguments[1].text or sql_syntax.format(arguments))
   elseif sql and arguments and (spec.is_constant and arguments[1] or spec.is_unary and (arguments[2] or {}).sql ~= "::"

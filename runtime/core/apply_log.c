@@ -22,13 +22,23 @@ static void send_raft_tail_message(uint64_t to, bool bulk, struct myco_buf *payl
     core_send(data, to, bulk ? MYCO_MESSAGE_TAIL_BULK : MYCO_MESSAGE_TAIL, payload);
 }
 
+/* A client node may outlive its cluster. A new member that took its state would wait forever for
+ * that cluster, instead of restoring it from the backup. */
+static bool may_supply_log(const struct myco_core *core, uint64_t id)
+{
+    const struct core_peer *peer = myco_map_get(&core->peers, id);
+    return core->state->cluster || core_is_client_node(core) ||
+           (peer && !myco_generation_is_client(peer->generation));
+}
+
 /* Iterates over the directly connected peers that can forward the Raft log. A message to any other
  * peer would go through a hub, so it would cross two links and need an acknowledgement. */
 static bool next_linked_peer(uint32_t *cursor, uint64_t *peer, void *data)
 {
     struct myco_core *core = data;
     while ((*peer = myco_route_next_linked_peer(core->route, cursor)))
-        if (core_peer_supports(core, *peer, MYCO_FEATURE_TAIL)) return true;
+        if (core_peer_supports(core, *peer, MYCO_FEATURE_TAIL) && may_supply_log(core, *peer))
+            return true;
     return false;
 }
 

@@ -103,7 +103,8 @@ static bool is_cluster_abandoned(struct myco_core *core)
         return false;
     MYCO_SWIM_EACH (member, core->swim)
         if (member->state <= MYCO_MEMBER_SUSPECT && myco_node_meta_read(member, &meta) &&
-            meta.cluster == core->member->own_cluster.id)
+            meta.cluster == core->member->own_cluster.id &&
+            !myco_generation_is_client(member->generation))
             return false;
     return true;
 }

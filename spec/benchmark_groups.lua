@@ -44,7 +44,7 @@ return {
       { "scripts/bench/hazelcast --scale 1 --rounds 1 --time 50 --warm-up 0", report = "\n3 +lock +16 " },
       { "scripts/bench/idle 1", report = "\nidle_rss_mb: " },
       { "scripts/bench/jetstream 1", report = "\ncreate%-500 " },
-      { "scripts/bench/jobs -rounds 1 -jobs 160", report = "\n3 +delay ms " },
+      { "scripts/bench/jobs -nodes 1 -rounds 1 -jobs 160", report = "\n1 +delay ms " },
       { "scripts/bench/journal '' 1" },
       { "scripts/bench/nats 1 5000", report = "\nrequest, " },
       { "scripts/bench/redis 1 getset", report = "\n%d+ goals met" },

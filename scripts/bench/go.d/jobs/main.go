@@ -87,7 +87,7 @@ func valkey() queue {
 		}
 		pipeline := client.Pipeline()
 		result := pipeline.Do(ctx, command...)
-		pipeline.Do(ctx, "WAITAOF", 1, 1, 0)
+		pipeline.Do(ctx, "WAIT", 1, 0)
 		if _, err := pipeline.Exec(ctx); err != nil {
 			result.SetErr(err)
 		}

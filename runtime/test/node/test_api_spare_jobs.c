@@ -215,7 +215,7 @@ int main(void)
     ok(handle_jobs_of("drained", HANDLED_MAX + SPARE_COUNT, push_urgent_job_and_request) == 0 &&
             run.last_priority == 1,
         "even if it is taken ahead itself");
-    is_int(handle_jobs("stalled", take_fence_and_stall), 0, "after a stall, they are taken anew");
+    is_int(handle_jobs("stalled", take_fence_and_stall), 0, "after a stall, they are taken again");
     is_int(myco_post(node, NULL, NULL), MYCO_EINVAL, "a posted call requires a callback");
     myco_ref(node);
     myco_close(node);

@@ -61,6 +61,21 @@ int node_submit_copy(struct myco *node, struct node_request *request, size_t siz
 /* Returns a copy of a struct, followed by the bytes of its borrowed fields, or NULL for ENOMEM. */
 void *node_copy_with_fields(
     void *original, size_t size, const struct node_borrowed_fields *borrowed);
+/* The arguments of an asynchronous call that needs no struct of its own. */
+struct node_operation {
+    /* Passes the fields that it needs to the core, on the event loop. `cb` is not NULL then. */
+    void (*start)(struct myco_core *core, const struct node_operation *op);
+    myco_result_cb cb;
+    void *data;
+    unsigned timeout_ms, flags;
+    uint64_t septum; /* The ID or reference of a septum or stream */
+    uint64_t number;
+    struct myco_position position;
+    const char *name, *text; /* Either may be NULL. */
+    struct myco_slice key;
+};
+/* Like NODE_SUBMIT(): posts a copy of the operation, with its strings and its key. */
+int node_submit(struct myco *node, const struct node_operation *op);
 /* node_request_with_timeout() runs such a function on the event loop, and passes it the timeout. */
 typedef void node_timeout_fn(
     struct myco_core *core, unsigned timeout_ms, myco_result_cb cb, void *data);
@@ -84,8 +99,6 @@ int node_post_message(
 /* Fails the calls that wait for a job, and stops renewing jobs. Call it when the node is
  * closing. */
 void node_workers_stop(struct myco *node);
-/* Returns a septum's handle, which the node owns. Creates the handle on first use. */
-struct myco_septum *node_get_septum_handle(struct myco *node, uint64_t id, const char *name);
 void node_on_septa_deleted(void *node); /* The core's callback after septa were deleted */
 
 /* A thread that waits for a callback from the loop; it lives on that thread's stack. It uses a

@@ -57,7 +57,7 @@ static void warn_of_expiry(struct myco *node, int credential, uint64_t now_s)
 
 static void on_tls_status(const struct myco_net_tls_status *status, void *enrolment)
 {
-    struct myco *node = node_enrolment_node(enrolment);
+    struct myco *node = ((struct node_enrolment *)enrolment)->node;
     set_credential_expiry(node, NODE_EXPIRY_CERTIFICATE, status->expires_s);
     set_credential_expiry(node, NODE_EXPIRY_CA, status->ca_expires_s);
     for (int i = 0; i < NODE_EXPIRY_COUNT; i++) warn_of_expiry(node, i, (uint64_t)time(NULL));
@@ -65,7 +65,7 @@ static void on_tls_status(const struct myco_net_tls_status *status, void *enrolm
 
 static int load_tls_files(bool *can_sign, struct myco_err *err, void *enrolment)
 {
-    struct myco *node = node_enrolment_node(enrolment);
+    struct myco *node = ((struct node_enrolment *)enrolment)->node;
     int rc = node_enrolment_load_ca(enrolment, can_sign, err);
     if (rc) return rc;
     uint64_t expires_s = read_admin_token_expiry(node);

@@ -6,18 +6,6 @@
 #include "node/log_tail_report.h"
 #include "node/node.h"
 
-static void pack_line(const struct myco_log_line *line, void *data)
-{
-    msgpack_packer *pack = data;
-    msgpack_pack_map(pack, 6);
-    myco_pack_key_u64(pack, "sequence", line->number);
-    myco_pack_key_u64(pack, "time_ms", line->time_ms);
-    myco_pack_key_str(pack, "level", myco_log_level_name(line->level));
-    myco_pack_key_str(pack, "kind", line->subsystem);
-    myco_pack_key_str(pack, "text", line->message);
-    myco_pack_key_str(pack, "fields", line->fields);
-}
-
 struct log_line_packer {
     msgpack_packer *pack;
     size_t lines_left;
@@ -29,7 +17,14 @@ static void pack_line_if_room(const struct myco_log_line *line, void *data)
     struct log_line_packer *packer = data;
     if (packer->lines_left == 0) return;
     packer->lines_left--;
-    pack_line(line, packer->pack);
+    msgpack_packer *pack = packer->pack;
+    msgpack_pack_map(pack, 6);
+    myco_pack_key_u64(pack, "sequence", line->number);
+    myco_pack_key_u64(pack, "time_ms", line->time_ms);
+    myco_pack_key_str(pack, "level", myco_log_level_name(line->level));
+    myco_pack_key_str(pack, "kind", line->subsystem);
+    myco_pack_key_str(pack, "text", line->message);
+    myco_pack_key_str(pack, "fields", line->fields);
 }
 
 int node_log_pack(struct myco *node, const char *topic, struct myco_buf *out)

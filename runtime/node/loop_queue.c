@@ -7,16 +7,11 @@
 #define POSTS_PER_ITERATION_MAX 4096
 #define BUSY_TASKS_MIN          4 /* This many tasks in one iteration keep the loop polling */
 
-static void run_deferred_posts(void *data)
-{
-    node_run_posted_tasks(data, false);
-}
-
 /* On the loop's own thread, defers the work instead, which saves two system calls. */
 static void wake_loop(struct myco *node)
 {
     if (node->env && node_on_loop(node))
-        myco_defer(myco_uv_env(node->env), &node->deferred_posts, run_deferred_posts, node);
+        myco_defer(myco_uv_env(node->env), &node->deferred_posts, node_on_loop_wakeup, node);
     else
         myco_wakeup_send(&node->wakeup);
 }

@@ -77,7 +77,7 @@ void node_request_gossip_keys(const struct myco_addr *addr, void *data)
 static void write_keys_reply(
     struct myco_link_keys_frame *reply, struct myco_buf *text, void *enrolment)
 {
-    const struct myco_core *core = node_enrolment_node(enrolment)->core;
+    const struct myco_core *core = ((struct node_enrolment *)enrolment)->node->core;
     myco_keys_format_file(core_keys_get(core, &reply->are_keys_current), text);
     reply->cluster_id = core_cluster_id(core);
     reply->key_file_bytes = myco_buf_as_slice(text);
@@ -85,7 +85,7 @@ static void write_keys_reply(
 
 static void on_gossip_keys_received(const struct myco_link_keys_frame *reply, void *enrolment)
 {
-    struct myco *node = node_enrolment_node(enrolment);
+    struct myco *node = ((struct node_enrolment *)enrolment)->node;
     uint64_t cluster_id = core_cluster_id(node->core);
     struct myco_keys keys = {0};
     struct myco_err err = {0};

@@ -44,11 +44,6 @@ int node_enrolment_load_ca(struct node_enrolment *enrolment, bool *can_sign, str
     return 0;
 }
 
-struct myco *node_enrolment_node(const struct node_enrolment *enrolment)
-{
-    return enrolment->node;
-}
-
 bool node_verify_login_token(
     const struct node_enrolment *enrolment, struct myco_slice token, struct myco_ticket *ticket)
 {

@@ -15,7 +15,6 @@ struct node_enrolment {
 struct node_enrolment *node_enrolment_new(struct myco *node);
 /* Loads ca.pem and, if it exists, ca.key (which sets `*can_sign`). On error, the old CA stays. */
 int node_enrolment_load_ca(struct node_enrolment *enrolment, bool *can_sign, struct myco_err *err);
-struct myco *node_enrolment_node(const struct node_enrolment *enrolment);
 /* Returns true if `token` is a valid login token from our CA, and stores it in `ticket`. */
 bool node_verify_login_token(
     const struct node_enrolment *enrolment, struct myco_slice token, struct myco_ticket *ticket);

@@ -84,6 +84,27 @@ int node_submit_copy(struct myco *node, struct node_request *request, size_t siz
     return node_request(node, copy);
 }
 
+struct operation_request {
+    struct node_request base;
+    struct node_operation op;
+};
+
+static void begin_operation(struct myco *node, struct node_request *base)
+{
+    struct node_operation *op = &MYCO_CONTAINER(base, struct operation_request, base)->op;
+    op->cb = base->cb; /* node_request() may have replaced the callback. */
+    op->data = base->data;
+    op->start(node->core, op);
+}
+
+int node_submit(struct myco *node, const struct node_operation *op)
+{
+    struct operation_request request = {
+        {.begin = begin_operation, .cb = op->cb, .data = op->data}, *op};
+    return NODE_SUBMIT(node, &request, .strings = {&request.op.name, &request.op.text},
+        .slices = {&request.op.key});
+}
+
 struct timed_request {
     struct node_request base;
     node_timeout_fn *start;

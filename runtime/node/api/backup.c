@@ -68,15 +68,9 @@ int myco_restore_septum(struct myco *node, const char *manifest, const char *sep
         &call, myco_restore_septum_async, node, manifest, septum, name, flags, timeout_ms);
 }
 
-struct backup_request {
-    struct node_request base;
-    unsigned flags, timeout_ms;
-};
-
-static void begin_backup(struct myco *node, struct node_request *base)
+static void start_backup(struct myco_core *core, const struct node_operation *op)
 {
-    const struct backup_request *request = MYCO_CONTAINER(base, struct backup_request, base);
-    myco_core_backup(node->core, request->flags, request->timeout_ms, base->cb, base->data);
+    myco_core_backup(core, op->flags, op->timeout_ms, op->cb, op->data);
 }
 
 int myco_backup_async(
@@ -87,10 +81,8 @@ int myco_backup_async(
             "unknown backup flags %u: use 0, MYCO_BACKUP_FULL, MYCO_BACKUP_CHECK or "
             "MYCO_BACKUP_VERIFY",
             flags);
-    struct backup_request *request = myco_alloc(sizeof *request);
-    *request = (struct backup_request){
-        {.begin = begin_backup, .cb = cb, .data = data}, .flags = flags, .timeout_ms = timeout_ms};
-    return node_request(node, &request->base);
+    struct node_operation op = {start_backup, cb, data, timeout_ms, flags};
+    return node_submit(node, &op);
 }
 
 int myco_backup(struct myco *node, unsigned flags, unsigned timeout_ms, struct myco_value *summary,

@@ -214,49 +214,32 @@ static int get_on_loop(struct myco_septum *septum, const struct myco_slice *keys
         &batch.call, myco_get_many_async(septum, keys, count, on_batch_results, &batch));
 }
 
-/* The keys of myco_get_many() that cannot be read locally, and must go through the loop. */
-
-struct remote_keys {
-    size_t key_count;
-    size_t *key_indexes;
-    struct myco_slice *keys;
-    struct myco_value *values;
-};
-
-static int fetch_remote_keys(struct myco_septum *septum, const struct myco_slice *keys,
-    struct remote_keys *remote, struct myco_value *values, struct myco_err *err)
+/* Returns whether a key of myco_get_many() could not be read locally, and must go through the loop. */
+static bool is_unresolved(int status)
 {
-    memset(remote->values, 0, remote->key_count * sizeof *remote->values);
-    for (size_t i = 0; i < remote->key_count; i++) remote->keys[i] = keys[remote->key_indexes[i]];
-    int rc = get_on_loop(septum, remote->keys, remote->key_count, remote->values, err);
-    for (size_t i = 0; i < remote->key_count; i++)
-        values[remote->key_indexes[i]] = remote->values[i];
-    return rc;
+    return status && status != MYCO_ENOTFOUND;
 }
 
 static int get_unresolved_keys(struct myco_septum *septum, const struct myco_slice *keys,
     size_t count, const int *statuses, struct myco_value *values, struct myco_err *err)
 {
     size_t unresolved_count = 0;
-    for (size_t i = 0; i < count; i++)
-        unresolved_count += statuses[i] && statuses[i] != MYCO_ENOTFOUND;
+    for (size_t i = 0; i < count; i++) unresolved_count += is_unresolved(statuses[i]);
     if (unresolved_count == 0) return 0;
-    struct remote_keys remote = {
-        .key_indexes = myco_try_alloc(unresolved_count * sizeof *remote.key_indexes),
-        .keys = myco_try_alloc(unresolved_count * sizeof *remote.keys),
-        .values = myco_try_alloc(unresolved_count * sizeof *remote.values)};
+    struct myco_slice *remote_keys = myco_try_alloc(unresolved_count * sizeof *remote_keys);
+    struct myco_value *remote_values = myco_try_array(unresolved_count, sizeof *remote_values);
     int rc = MYCO_ENOMEM;
-    if (remote.key_indexes && remote.keys && remote.values) {
-        for (size_t i = 0; i < count; i++)
-            if (statuses[i] && statuses[i] != MYCO_ENOTFOUND)
-                remote.key_indexes[remote.key_count++] = i;
-        rc = fetch_remote_keys(septum, keys, &remote, values, err);
+    if (remote_keys && remote_values) {
+        for (size_t i = 0, next = 0; i < count; i++)
+            if (is_unresolved(statuses[i])) remote_keys[next++] = keys[i];
+        rc = get_on_loop(septum, remote_keys, unresolved_count, remote_values, err);
+        for (size_t i = 0, next = 0; i < count; i++)
+            if (is_unresolved(statuses[i])) values[i] = remote_values[next++];
     } else {
         myco_err(err, rc, "%s", myco_strerror(rc));
     }
-    myco_free(remote.key_indexes);
-    myco_free(remote.keys);
-    myco_free(remote.values);
+    myco_free(remote_keys);
+    myco_free(remote_values);
     return rc;
 }
 

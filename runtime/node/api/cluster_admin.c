@@ -19,15 +19,9 @@ int myco_sync(struct myco *node, unsigned timeout_ms, struct myco_err *err)
     return NODE_BLOCK(&call, myco_sync_async, node, timeout_ms);
 }
 
-struct set_lease_request {
-    struct node_request base;
-    unsigned lease_ms, timeout_ms;
-};
-
-static void begin_set_lease(struct myco *node, struct node_request *base)
+static void start_set_lease(struct myco_core *core, const struct node_operation *op)
 {
-    const struct set_lease_request *request = MYCO_CONTAINER(base, struct set_lease_request, base);
-    myco_core_set_lease(node->core, request->lease_ms, request->timeout_ms, base->cb, base->data);
+    myco_core_set_lease(core, (unsigned)op->number, op->timeout_ms, op->cb, op->data);
 }
 
 int myco_set_lease_async(
@@ -36,10 +30,8 @@ int myco_set_lease_async(
     if (lease_ms < MYCO_LEASE_MS_MIN || lease_ms > MYCO_LEASE_MS_MAX)
         return node_fail(MYCO_EINVAL,
             "cannot set the lease to %u ms: choose a length from 50ms to 60s", lease_ms);
-    struct set_lease_request *request = myco_alloc(sizeof *request);
-    *request = (struct set_lease_request){
-        {.begin = begin_set_lease, .cb = cb, .data = data}, lease_ms, timeout_ms};
-    return node_request(node, &request->base);
+    struct node_operation op = {start_set_lease, cb, data, timeout_ms, .number = lease_ms};
+    return node_submit(node, &op);
 }
 
 int myco_set_lease(struct myco *node, unsigned lease_ms, unsigned timeout_ms,
@@ -49,17 +41,10 @@ int myco_set_lease(struct myco *node, unsigned lease_ms, unsigned timeout_ms,
     return NODE_BLOCK(&call, myco_set_lease_async, node, lease_ms, timeout_ms);
 }
 
-struct activate_features_request {
-    struct node_request base;
-    unsigned flags, timeout_ms;
-};
-
-static void begin_activate_features(struct myco *node, struct node_request *base)
+static void start_activate_features(struct myco_core *core, const struct node_operation *op)
 {
-    const struct activate_features_request *request =
-        MYCO_CONTAINER(base, struct activate_features_request, base);
-    myco_core_activate_features(node->core, request->flags & MYCO_ACTIVATE_FORCE,
-        request->timeout_ms, base->cb, base->data);
+    myco_core_activate_features(
+        core, op->flags & MYCO_ACTIVATE_FORCE, op->timeout_ms, op->cb, op->data);
 }
 
 int myco_activate_features_async(
@@ -67,10 +52,8 @@ int myco_activate_features_async(
 {
     if (flags & ~MYCO_ACTIVATE_FORCE)
         return node_fail(MYCO_EINVAL, "cannot activate the features: unknown flags 0x%x", flags);
-    struct activate_features_request *request = myco_alloc(sizeof *request);
-    *request = (struct activate_features_request){
-        {.begin = begin_activate_features, .cb = cb, .data = data}, flags, timeout_ms};
-    return node_request(node, &request->base);
+    struct node_operation op = {start_activate_features, cb, data, timeout_ms, flags};
+    return node_submit(node, &op);
 }
 
 int myco_activate_features(
@@ -80,26 +63,18 @@ int myco_activate_features(
     return NODE_BLOCK(&call, myco_activate_features_async, node, flags, timeout_ms);
 }
 
-struct member_request {
-    struct node_request base;
-    unsigned timeout_ms, flags;
-    const char *member;
-};
-
-static void begin_remove_member(struct myco *node, struct node_request *base)
+static void start_remove_member(struct myco_core *core, const struct node_operation *op)
 {
-    const struct member_request *request = MYCO_CONTAINER(base, struct member_request, base);
-    myco_core_remove_member(node->core, request->member, request->flags & MYCO_REMOVE_FORCE,
-        request->timeout_ms, base->cb, base->data);
+    myco_core_remove_member(
+        core, op->name, op->flags & MYCO_REMOVE_FORCE, op->timeout_ms, op->cb, op->data);
 }
 
 int myco_remove_member_async(struct myco *node, const char *member, unsigned flags,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     NODE_REQUIRE(member, myco_thread_err());
-    struct member_request request = {
-        {.begin = begin_remove_member, .cb = cb, .data = data}, timeout_ms, flags, member};
-    return NODE_SUBMIT(node, &request, .strings = {&request.member});
+    struct node_operation op = {start_remove_member, cb, data, timeout_ms, flags, .name = member};
+    return node_submit(node, &op);
 }
 
 int myco_remove_member(struct myco *node, const char *member, unsigned flags, unsigned timeout_ms,
@@ -109,20 +84,17 @@ int myco_remove_member(struct myco *node, const char *member, unsigned flags, un
     return NODE_BLOCK(&call, myco_remove_member_async, node, member, flags, timeout_ms);
 }
 
-static void begin_drain_member(struct myco *node, struct node_request *base)
+static void start_drain(struct myco_core *core, const struct node_operation *op)
 {
-    const struct member_request *request = MYCO_CONTAINER(base, struct member_request, base);
-    myco_core_drain(node->core, request->member, request->flags & MYCO_DRAIN_UNDO,
-        request->timeout_ms, base->cb, base->data);
+    myco_core_drain(core, op->name, op->flags & MYCO_DRAIN_UNDO, op->timeout_ms, op->cb, op->data);
 }
 
 int myco_drain_async(struct myco *node, const char *member, unsigned flags, unsigned timeout_ms,
     myco_result_cb cb, void *data)
 {
     NODE_REQUIRE(member, myco_thread_err());
-    struct member_request request = {
-        {.begin = begin_drain_member, .cb = cb, .data = data}, timeout_ms, flags, member};
-    return NODE_SUBMIT(node, &request, .strings = {&request.member});
+    struct node_operation op = {start_drain, cb, data, timeout_ms, flags, .name = member};
+    return node_submit(node, &op);
 }
 
 int myco_drain(struct myco *node, const char *member, unsigned flags, unsigned timeout_ms,
@@ -309,16 +281,14 @@ int myco_gossip_keys_change_async(
     return post_local_call(node, change_gossip_keys, verb, key, cb, data);
 }
 
-static void begin_scrub(struct myco *node, struct node_request *request)
+static void start_scrub(struct myco_core *core, const struct node_operation *op)
 {
-    core_scrub_now(node->core, request->cb, request->data);
+    core_scrub_now(core, op->cb, op->data);
 }
 
 int myco_scrub_async(struct myco *node, myco_result_cb cb, void *data)
 {
-    struct node_request *request = myco_alloc(sizeof *request);
-    *request = (struct node_request){.begin = begin_scrub, .cb = cb, .data = data};
-    return node_request(node, request);
+    return node_submit(node, &(struct node_operation){start_scrub, cb, data});
 }
 
 int myco_scrub(struct myco *node, struct myco_value *summary, struct myco_err *err)

@@ -131,17 +131,9 @@ int myco_unobserve_async(struct myco_observer *observer, myco_result_cb done, vo
     return node_handle_close_async(observer, done, data);
 }
 
-struct transfer_request {
-    struct node_request base;
-    const char *name, *target;
-    unsigned timeout_ms;
-};
-
-static void begin_transfer(struct myco *node, struct node_request *base)
+static void start_transfer(struct myco_core *core, const struct node_operation *op)
 {
-    const struct transfer_request *request = MYCO_CONTAINER(base, struct transfer_request, base);
-    myco_core_transfer_leadership(
-        node->core, request->name, request->target, request->timeout_ms, base->cb, base->data);
+    myco_core_transfer_leadership(core, op->name, op->text, op->timeout_ms, op->cb, op->data);
 }
 
 int myco_transfer_leader_async(struct myco *node, const char *name, const char *to,
@@ -149,9 +141,8 @@ int myco_transfer_leader_async(struct myco *node, const char *name, const char *
 {
     if (!name || !to || !myco__state_name_is_valid(name) || strlen(to) > MYCO_STATE_NAME_MAX)
         return node_fail(MYCO_EINVAL, "the election name or the node name is invalid");
-    struct transfer_request request = {
-        {.begin = begin_transfer, .cb = cb, .data = data}, name, to, timeout_ms};
-    return NODE_SUBMIT(node, &request, .strings = {&request.name, &request.target});
+    struct node_operation op = {start_transfer, cb, data, timeout_ms, .name = name, .text = to};
+    return node_submit(node, &op);
 }
 
 int myco_transfer_leader(

@@ -2,18 +2,9 @@
 #include "core/client/client.h"
 #include "node/api/blocking.h"
 
-struct named_request {
-    struct node_request base;
-    struct myco_septum *septum;
-    struct myco_slice key; /* To invalidate */
-    const char *name;      /* Of the writer to remove */
-};
-
-static void begin_invalidate(struct myco *node, struct node_request *base)
+static void start_invalidate(struct myco_core *core, const struct node_operation *op)
 {
-    const struct named_request *call = MYCO_CONTAINER(base, struct named_request, base);
-    core_invalidate_cached_key(
-        node->core, call->septum->reference, call->key, 0, base->cb, base->data);
+    core_invalidate_cached_key(core, op->septum, op->key, 0, op->cb, op->data);
 }
 
 int myco_invalidate_async(
@@ -22,9 +13,9 @@ int myco_invalidate_async(
     if (key.size == 0) return node_fail(MYCO_EINVAL, "the key is empty");
     if (key.size > MYCO_KEY_SIZE_MAX)
         return node_fail(MYCO_ETOOBIG, "the key is longer than 64 KiB");
-    struct named_request call = {
-        {.begin = begin_invalidate, .cb = cb, .data = data}, septum, .key = key};
-    return NODE_SUBMIT(septum->node, &call, .slices = {&call.key});
+    struct node_operation op = {
+        start_invalidate, cb, data, .septum = septum->reference, .key = key};
+    return node_submit(septum->node, &op);
 }
 
 int myco_invalidate(struct myco_septum *septum, struct myco_slice key, struct myco_err *err)
@@ -33,10 +24,9 @@ int myco_invalidate(struct myco_septum *septum, struct myco_slice key, struct my
     return NODE_BLOCK(&call, myco_invalidate_async, septum, key);
 }
 
-static void begin_remove_writer(struct myco *node, struct node_request *base)
+static void start_remove_writer(struct myco_core *core, const struct node_operation *op)
 {
-    const struct named_request *call = MYCO_CONTAINER(base, struct named_request, base);
-    core_writer_remove(node->core, call->septum->id, call->name, base->cb, base->data);
+    core_writer_remove(core, op->septum, op->name, op->cb, op->data);
 }
 
 int myco_write_behind_remove_async(
@@ -45,9 +35,8 @@ int myco_write_behind_remove_async(
     if (!name || !*name || strlen(name) > MYCO_WRITER_NAME_MAX)
         return node_fail(
             MYCO_EINVAL, "the name of a write-behind writer must have 1 to 63 characters");
-    struct named_request call = {
-        {.begin = begin_remove_writer, .cb = cb, .data = data}, septum, .name = name};
-    return NODE_SUBMIT(septum->node, &call, .strings = {&call.name});
+    struct node_operation op = {start_remove_writer, cb, data, .septum = septum->id, .name = name};
+    return node_submit(septum->node, &op);
 }
 
 int myco_write_behind_remove(struct myco_septum *septum, const char *name, struct myco_err *err)

@@ -234,20 +234,13 @@ static void on_barrier_wait_done(const struct myco_lock_state *state, void *data
     myco_free(barrier);
 }
 
-struct barrier_request {
-    struct node_request base;
-    const char *name;
-    unsigned parties, wait_ms;
-};
-
-static void begin_barrier(struct myco *node, struct node_request *base)
+static void start_barrier(struct myco_core *core, const struct node_operation *op)
 {
-    const struct barrier_request *request = MYCO_CONTAINER(base, struct barrier_request, base);
     struct barrier_wait *barrier = myco_alloc(sizeof *barrier);
-    barrier->cb = base->cb;
-    barrier->data = base->data;
-    barrier->lock = myco_core_lock(node->core, MYCO_LOCK_BARRIER, request->name, request->parties,
-        false, request->wait_ms, on_barrier_wait_done, barrier);
+    barrier->cb = op->cb;
+    barrier->data = op->data;
+    barrier->lock = myco_core_lock(core, MYCO_LOCK_BARRIER, op->name, (unsigned)op->number, false,
+        op->timeout_ms, on_barrier_wait_done, barrier);
 }
 
 int myco_barrier_async(struct myco *node, const char *name, unsigned parties, unsigned wait_ms,
@@ -257,9 +250,8 @@ int myco_barrier_async(struct myco *node, const char *name, unsigned parties, un
     if (parties == 0)
         return node_fail(
             MYCO_EINVAL, "barrier %s: the number of participants must be at least 1", name);
-    struct barrier_request request = {
-        {.begin = begin_barrier, .cb = cb, .data = data}, name, parties, wait_ms};
-    return NODE_SUBMIT(node, &request, .strings = {&request.name});
+    struct node_operation op = {start_barrier, cb, data, wait_ms, .number = parties, .name = name};
+    return node_submit(node, &op);
 }
 
 int myco_barrier(

@@ -77,7 +77,7 @@ int myco_flush(struct myco *node, struct myco_err *err)
 
 struct inspect_request {
     struct node_request base;
-    char topic[];
+    const char *topic;
 };
 
 static void begin_inspect(struct myco *node, struct node_request *base)
@@ -102,23 +102,12 @@ static void begin_inspect(struct myco *node, struct node_request *base)
     myco_buf_free(&out);
 }
 
-static struct inspect_request *new_inspect_request(const char *topic, myco_result_cb cb, void *data)
-{
-    size_t topic_size = topic ? strlen(topic) : 0;
-    struct inspect_request *request = myco_try_alloc(sizeof *request + topic_size + 1);
-    if (!request) return NULL;
-    *request = (struct inspect_request){
-        .base = {.begin = begin_inspect, .works_if_stopped = true, .cb = cb, .data = data}};
-    if (topic_size) memcpy(request->topic, topic, topic_size);
-    request->topic[topic_size] = 0;
-    return request;
-}
-
 int myco_inspect_async(struct myco *node, const char *topic, myco_result_cb cb, void *data)
 {
     NODE_REQUIRE(topic, myco_thread_err());
-    struct inspect_request *request = new_inspect_request(topic, cb, data);
-    return request ? node_request(node, &request->base) : MYCO_ENOMEM;
+    struct inspect_request request = {
+        {.begin = begin_inspect, .works_if_stopped = true, .cb = cb, .data = data}, topic};
+    return NODE_SUBMIT(node, &request, .strings = {&request.topic});
 }
 
 int myco_inspect(
@@ -128,9 +117,13 @@ int myco_inspect(
     struct node_waiter waiter;
     node_waiter_init(&waiter, node, err, value);
     if (node_on_loop(node)) { /* The result is available immediately. */
-        struct inspect_request *request = new_inspect_request(topic, node_waiter_wake, &waiter);
-        if (request) node_request_run_now(node, &request->base);
-        return node_waiter_wait(&waiter, request ? 0 : MYCO_ENOMEM, "inspect");
+        struct inspect_request request = {{.begin = begin_inspect,
+                                              .cb = node_waiter_wake,
+                                              .data = &waiter,
+                                              .is_on_caller_stack = true},
+            topic};
+        node_request_run_now(node, &request.base);
+        return node_waiter_wait(&waiter, 0, "inspect");
     }
     return node_waiter_wait(
         &waiter, myco_inspect_async(node, topic, node_waiter_wake, &waiter), "inspect");

@@ -2,17 +2,10 @@
 #include "core/outbox/outbox.h"
 #include "node/api/blocking.h"
 
-struct outbox_discard_call {
-    struct node_request base;
-    uint64_t septum;
-    bool is_queue;
-    const char *name;
-};
-
-static void begin_discard(struct myco *node, struct node_request *base)
+static void start_discard(struct myco_core *core, const struct node_operation *op)
 {
-    const struct outbox_discard_call *call = MYCO_CONTAINER(base, struct outbox_discard_call, base);
-    core_outbox_discard(node->core, call->septum, call->is_queue, call->name, base->cb, base->data);
+    bool is_queue = op->flags;
+    core_outbox_discard(core, op->septum, is_queue, op->name, op->cb, op->data);
 }
 
 int myco_outbox_discard_async(struct myco_septum *septum, const char *stream, const char *queue,
@@ -23,9 +16,9 @@ int myco_outbox_discard_async(struct myco_septum *septum, const char *stream, co
         return node_fail(MYCO_EINVAL,
             "to discard a part of an outbox, name either one stream or one queue, in 1 to %d bytes",
             MYCO_STATE_NAME_MAX);
-    struct outbox_discard_call call = {
-        {.begin = begin_discard, .cb = cb, .data = data}, septum->id, queue != NULL, name};
-    return NODE_SUBMIT(septum->node, &call, .strings = {&call.name});
+    struct node_operation op = {
+        start_discard, cb, data, .flags = queue != NULL, .septum = septum->id, .name = name};
+    return node_submit(septum->node, &op);
 }
 
 int myco_outbox_discard(struct myco_septum *septum, const char *stream, const char *queue,

@@ -120,19 +120,10 @@ int myco_stream_publish_sequenced(struct myco_stream *stream, const char *produc
         messages, count, timeout_ms);
 }
 
-struct producer_request {
-    struct node_request base;
-    uint64_t septum;
-    enum core_stream_verb verb;
-    unsigned timeout_ms;
-    const char *producer;
-};
-
-static void begin_producer_request(struct myco *node, struct node_request *base)
+static void start_producer_request(struct myco_core *core, const struct node_operation *op)
 {
-    const struct producer_request *request = MYCO_CONTAINER(base, struct producer_request, base);
-    core_stream_request_all(node->core, request->septum, request->verb, request->producer,
-        request->timeout_ms, base->cb, base->data);
+    core_stream_request_all(core, op->septum, (enum core_stream_verb)op->number, op->name,
+        op->timeout_ms, op->cb, op->data);
 }
 
 static int submit_producer_request(struct myco_stream *stream, enum core_stream_verb verb,
@@ -141,9 +132,9 @@ static int submit_producer_request(struct myco_stream *stream, enum core_stream_
     size_t name_size = strlen(producer);
     if (!name_size || name_size > MYCO_STREAM_KEY_SIZE_MAX)
         return node_fail(MYCO_EINVAL, BAD_PRODUCER_MESSAGE);
-    struct producer_request request = {{.begin = begin_producer_request, .cb = cb, .data = data},
-        stream->septum.id, verb, timeout_ms, producer};
-    return NODE_SUBMIT(stream->septum.node, &request, .strings = {&request.producer});
+    struct node_operation op = {start_producer_request, cb, data, timeout_ms,
+        .septum = stream->septum.id, .number = verb, .name = producer};
+    return node_submit(stream->septum.node, &op);
 }
 
 int myco_stream_producer_info_async(struct myco_stream *stream, const char *producer,

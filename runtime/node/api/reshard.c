@@ -3,19 +3,11 @@
 
 #include "node/api/blocking.h"
 
-struct reshard_request {
-    struct node_request base;
-    uint32_t shard_count;
-    bool is_cancel;
-    unsigned timeout_ms;
-    const char *name;
-};
-
-static void begin_reshard(struct myco *node, struct node_request *base)
+static void start_reshard(struct myco_core *core, const struct node_operation *op)
 {
-    const struct reshard_request *request = MYCO_CONTAINER(base, struct reshard_request, base);
-    core_reshard_start(node->core, request->name, request->shard_count, request->is_cancel,
-        request->timeout_ms, base->cb, base->data);
+    bool is_cancel = op->flags;
+    core_reshard_start(
+        core, op->name, (uint32_t)op->number, is_cancel, op->timeout_ms, op->cb, op->data);
 }
 
 static int submit_reshard(struct myco *node, const char *name, uint32_t shards, bool is_cancel,
@@ -24,9 +16,9 @@ static int submit_reshard(struct myco *node, const char *name, uint32_t shards, 
     if (!name) return node_fail(MYCO_EINVAL, "the septum's name must not be NULL");
     if (strlen(name) > MYCO_STATE_NAME_MAX)
         return node_fail(MYCO_ENOTFOUND, "the name is too long for a septum");
-    struct reshard_request request = {
-        {.begin = begin_reshard, .cb = cb, .data = data}, shards, is_cancel, timeout_ms, name};
-    return NODE_SUBMIT(node, &request, .strings = {&request.name});
+    struct node_operation op = {
+        start_reshard, cb, data, timeout_ms, is_cancel, .number = shards, .name = name};
+    return node_submit(node, &op);
 }
 
 int myco_septum_reshard_async(struct myco *node, const char *name, uint32_t shards,

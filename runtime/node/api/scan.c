@@ -2,18 +2,9 @@
 #include "base/mem.h"
 #include "node/api/blocking.h"
 
-struct count_keys_request {
-    struct node_request base;
-    struct myco_septum *septum;
-    struct myco_slice prefix;
-    unsigned timeout_ms;
-};
-
-static void begin_count_keys(struct myco *node, struct node_request *base)
+static void start_count_keys(struct myco_core *core, const struct node_operation *op)
 {
-    const struct count_keys_request *call = MYCO_CONTAINER(base, struct count_keys_request, base);
-    myco_core_count_keys(
-        node->core, call->septum->reference, call->prefix, call->timeout_ms, base->cb, base->data);
+    myco_core_count_keys(core, op->septum, op->key, op->timeout_ms, op->cb, op->data);
 }
 
 int myco_count_prefix_async(struct myco_septum *septum, struct myco_slice prefix,
@@ -21,9 +12,9 @@ int myco_count_prefix_async(struct myco_septum *septum, struct myco_slice prefix
 {
     if (prefix.size > MYCO_KEY_SIZE_MAX)
         return node_fail(MYCO_ETOOBIG, "the prefix exceeds the maximum key size");
-    struct count_keys_request call = {
-        {.begin = begin_count_keys, .cb = cb, .data = data}, septum, prefix, timeout_ms};
-    return NODE_SUBMIT(septum->node, &call, .slices = {&call.prefix});
+    struct node_operation op = {
+        start_count_keys, cb, data, timeout_ms, .septum = septum->reference, .key = prefix};
+    return node_submit(septum->node, &op);
 }
 
 int myco_count_async(struct myco_septum *septum, unsigned timeout_ms, myco_result_cb cb, void *data)

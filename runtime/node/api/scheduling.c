@@ -7,25 +7,9 @@
 
 struct schedule_request {
     struct node_request base;
-    struct myco_schedule operation; /* Owns its strings */
-    struct myco_buf payload;        /* The data, followed by the key */
+    struct myco_schedule operation;
     struct myco_err argument_error; /* Code 0 if the arguments are valid */
 };
-
-static const char **string_field_at(struct myco_schedule *operation, unsigned index)
-{
-    const char **string_fields[] = {&operation->queue, &operation->id, &operation->subject,
-        &operation->line, &operation->text, &operation->shown.name, NULL};
-    return string_fields[index];
-}
-
-static void release_schedule(struct node_request *base)
-{
-    struct schedule_request *request = MYCO_CONTAINER(base, struct schedule_request, base);
-    for (unsigned i = 0; string_field_at(&request->operation, i); i++)
-        myco_free((char *)*string_field_at(&request->operation, i));
-    myco_buf_free(&request->payload);
-}
 
 static void begin_schedule(struct myco *node, struct node_request *base)
 {
@@ -41,28 +25,18 @@ static void begin_schedule(struct myco *node, struct node_request *base)
 int myco_schedule_async(
     struct myco *node, const struct myco_schedule *later, myco_result_cb cb, void *data)
 {
-    struct schedule_request *request = myco_alloc(sizeof *request);
-    request->base = (struct node_request){
-        .begin = begin_schedule, .release = release_schedule, .cb = cb, .data = data};
-    struct myco_schedule copied;
-    if (!myco_copy_options(&copied, sizeof copied, offsetof(struct myco_schedule, key), later,
-            "myco_schedule", &request->argument_error) &&
-        !core_schedule_check(&copied, &request->argument_error)) {
-        request->operation = copied;
-        myco_buf_bytes(&request->payload, copied.data.data, copied.data.size);
-        myco_buf_bytes(&request->payload, copied.key.data, copied.key.size);
-        if (request->payload.failed) {
-            myco_err(&request->argument_error, MYCO_ENOMEM, "out of memory for the payload");
-        } else if (request->payload.size) {
-            request->operation.data.data = request->payload.data;
-            request->operation.key.data = request->payload.data + copied.data.size;
-        }
-        for (unsigned i = 0; string_field_at(&request->operation, i); i++) {
-            const char **text = string_field_at(&request->operation, i);
-            if (*text) *text = myco_strdup(*text);
-        }
+    struct schedule_request request = {{.begin = begin_schedule, .cb = cb, .data = data}};
+    struct myco_schedule *op = &request.operation;
+    if (!myco_copy_options(op, sizeof *op, offsetof(struct myco_schedule, key), later,
+            "myco_schedule", &request.argument_error) &&
+        !core_schedule_check(op, &request.argument_error)) {
+        int rc = NODE_SUBMIT(node, &request,
+            .strings = {&op->queue, &op->id, &op->subject, &op->line, &op->text, &op->shown.name},
+            .slices = {&op->data, &op->key});
+        if (rc != MYCO_ENOMEM) return rc;
+        myco_err(&request.argument_error, MYCO_ENOMEM, "out of memory for the payload");
     }
-    return node_request(node, &request->base);
+    return node_request(node, myco_memdup(&request, sizeof request));
 }
 
 int myco_schedule(struct myco *node, const struct myco_schedule *later, struct myco_value *answer,

@@ -31,11 +31,6 @@ static struct myco_septum *get_handle(struct myco *node, uint64_t reference, con
     return septum;
 }
 
-struct myco_septum *node_get_septum_handle(struct myco *node, uint64_t id, const char *name)
-{
-    return get_handle(node, id, name);
-}
-
 struct myco_septum *myco__bound_septum(const struct myco_septum *septum)
 {
     return get_handle(
@@ -96,31 +91,23 @@ int node_check_not_deleted(const struct myco_septum *septum, struct myco_err *er
         err, MYCO_ECLOSED, "%s was deleted: open it again to get a new handle", septum->name);
 }
 
-/* A core function that opens a septum or stream, and returns its ID in the result's `version`. */
-typedef void node_open_fn(struct myco_core *core, const char *name, const char *spec,
-    unsigned timeout_ms, myco_result_cb cb, void *data);
-
-struct septum_request {
-    struct node_request base;
-    node_open_fn *open_fn; /* Used only by a request that opens the septum */
-    uint64_t version;      /* Only for altering: the version that the options must have */
-    unsigned timeout_ms;
-    const char *name, *spec; /* If `spec` is NULL, the septum must exist */
-};
-
-static void begin_open(struct myco *node, struct node_request *base)
+/* This and start_open_stream() return the ID in the result's `version`. `text` is the spec. */
+static void start_open_septum(struct myco_core *core, const struct node_operation *op)
 {
-    const struct septum_request *request = MYCO_CONTAINER(base, struct septum_request, base);
-    request->open_fn(
-        node->core, request->name, request->spec, request->timeout_ms, base->cb, base->data);
+    myco_core_septum_open(core, op->name, op->text, op->timeout_ms, op->cb, op->data);
 }
 
-static int submit_open(struct myco *node, node_open_fn *open_fn, const char *name, const char *spec,
+static void start_open_stream(struct myco_core *core, const struct node_operation *op)
+{
+    myco_core_stream_open(core, op->name, op->text, op->timeout_ms, op->cb, op->data);
+}
+
+static int submit_open(struct myco *node, bool is_stream, const char *name, const char *spec,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
-    struct septum_request request = {{.begin = begin_open, .cb = cb, .data = data}, open_fn, 0,
-        timeout_ms, name ? name : "", spec};
-    return NODE_SUBMIT(node, &request, .strings = {&request.name, &request.spec});
+    struct node_operation op = {is_stream ? start_open_stream : start_open_septum, cb, data,
+        timeout_ms, .name = name, .text = spec};
+    return node_submit(node, &op);
 }
 
 struct pending_open {
@@ -135,8 +122,7 @@ static void on_septum_opened(const struct myco_result *result, void *data)
 {
     struct pending_open *pending = data;
     struct myco_septum *septum =
-        result->status ? NULL
-                       : node_get_septum_handle(pending->node, result->version, pending->name);
+        result->status ? NULL : get_handle(pending->node, result->version, pending->name);
     if (pending->on_septum)
         pending->on_septum(septum, result->status, result->message, pending->data);
     if (pending->on_stream)
@@ -145,12 +131,12 @@ static void on_septum_opened(const struct myco_result *result, void *data)
     myco_free(pending);
 }
 
-static int open_async(struct pending_open caller, node_open_fn *open_fn, const char *name,
+static int open_async(struct pending_open caller, bool is_stream, const char *name,
     const char *spec, unsigned timeout_ms)
 {
     struct pending_open *pending = myco_memdup(&caller, sizeof caller);
     myco_text_copy(pending->name, sizeof pending->name, name);
-    int rc = submit_open(caller.node, open_fn, name, spec, timeout_ms, on_septum_opened, pending);
+    int rc = submit_open(caller.node, is_stream, name, spec, timeout_ms, on_septum_opened, pending);
     if (rc) myco_free(pending);
     return rc;
 }
@@ -162,7 +148,7 @@ int myco_septum_async(struct myco *node, const char *name, const char *spec, uns
         node, septum, cb, data, myco_septum_async(node, name, spec, timeout_ms, cb, data));
     NODE_REQUIRE(name, myco_thread_err());
     struct pending_open caller = {node, .on_septum = cb, .data = data};
-    return open_async(caller, myco_core_septum_open, name, spec, timeout_ms);
+    return open_async(caller, false, name, spec, timeout_ms);
 }
 
 int myco_stream_async(struct myco *node, const char *name, const char *spec, unsigned timeout_ms,
@@ -172,7 +158,7 @@ int myco_stream_async(struct myco *node, const char *name, const char *spec, uns
         node, stream, cb, data, myco_stream_async(node, name, spec, timeout_ms, cb, data));
     NODE_REQUIRE(name, myco_thread_err());
     struct pending_open caller = {node, .on_stream = cb, .data = data};
-    return open_async(caller, myco_core_stream_open, name, spec, timeout_ms);
+    return open_async(caller, true, name, spec, timeout_ms);
 }
 
 int myco_septum(struct myco *node, const char *name, const char *spec, struct myco_septum **septum,
@@ -181,9 +167,9 @@ int myco_septum(struct myco *node, const char *name, const char *spec, struct my
     NODE_REQUIRE(name, err);
     uint64_t id = 0;
     struct node_blocking_call call = {node, err, .version = &id};
-    int rc = NODE_BLOCK(&call, submit_open, node, myco_core_septum_open, name, spec, 0);
+    int rc = NODE_BLOCK(&call, submit_open, node, false, name, spec, 0);
     if (rc) return myco_err_wrap(err, rc, "septum %s", name);
-    *septum = node_get_septum_handle(node, id, name);
+    *septum = get_handle(node, id, name);
     node_call(node, update_renamed_flag, *septum); /* Redis SWAPDB may have just renamed it. */
     return 0;
 }
@@ -194,26 +180,24 @@ int myco_stream(struct myco *node, const char *name, const char *spec, struct my
     NODE_REQUIRE(name, err);
     uint64_t id = 0;
     struct node_blocking_call call = {node, err, .version = &id};
-    int rc = NODE_BLOCK(&call, submit_open, node, myco_core_stream_open, name, spec, 0);
+    int rc = NODE_BLOCK(&call, submit_open, node, true, name, spec, 0);
     if (rc) return myco_err_wrap(err, rc, "stream %s", name);
-    *stream = (struct myco_stream *)node_get_septum_handle(node, id, name);
+    *stream = (struct myco_stream *)get_handle(node, id, name);
     return 0;
 }
 
-static void begin_alter(struct myco *node, struct node_request *base)
+static void start_alter(struct myco_core *core, const struct node_operation *op)
 {
-    struct septum_request *request = MYCO_CONTAINER(base, struct septum_request, base);
-    myco_core_septum_alter(node->core, request->name, request->version, request->spec,
-        request->timeout_ms, base->cb, base->data);
+    myco_core_septum_alter(core, op->name, op->number, op->text, op->timeout_ms, op->cb, op->data);
 }
 
 int myco_septum_alter_if_async(struct myco *node, const char *name, uint64_t version,
     const char *spec, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     NODE_REQUIRE(name, myco_thread_err());
-    struct septum_request request = {{.begin = begin_alter, .cb = cb, .data = data}, NULL, version,
-        timeout_ms, name, spec ? spec : ""};
-    return NODE_SUBMIT(node, &request, .strings = {&request.name, &request.spec});
+    struct node_operation op = {start_alter, cb, data, timeout_ms, .number = version, .name = name,
+        .text = spec ? spec : ""};
+    return node_submit(node, &op);
 }
 
 int myco_septum_alter_if(struct myco *node, const char *name, uint64_t version, const char *spec,
@@ -236,18 +220,10 @@ int myco_septum_alter(struct myco *node, const char *name, const char *spec, str
     return NODE_BLOCK(&call, myco_septum_alter_async, node, name, spec, 0);
 }
 
-struct delete_request {
-    struct node_request base;
-    bool is_stream;
-    unsigned timeout_ms;
-    const char *name;
-};
-
-static void begin_delete(struct myco *node, struct node_request *base)
+static void start_delete(struct myco_core *core, const struct node_operation *op)
 {
-    const struct delete_request *request = MYCO_CONTAINER(base, struct delete_request, base);
-    core_septum_delete(
-        node->core, request->name, request->is_stream, request->timeout_ms, base->cb, base->data);
+    bool is_stream = op->flags;
+    core_septum_delete(core, op->name, is_stream, op->timeout_ms, op->cb, op->data);
 }
 
 static int submit_delete(struct myco *node, const char *name, bool is_stream, unsigned timeout_ms,
@@ -255,9 +231,8 @@ static int submit_delete(struct myco *node, const char *name, bool is_stream, un
 {
     if (strlen(name) > MYCO_STATE_NAME_MAX)
         return node_fail(MYCO_ENOTFOUND, "the name is too long for a septum or stream");
-    struct delete_request request = {
-        {.begin = begin_delete, .cb = cb, .data = data}, is_stream, timeout_ms, name};
-    return NODE_SUBMIT(node, &request, .strings = {&request.name});
+    struct node_operation op = {start_delete, cb, data, timeout_ms, is_stream, .name = name};
+    return node_submit(node, &op);
 }
 
 int myco_septum_delete_async(

@@ -137,27 +137,19 @@ int myco_service_unwatch_async(struct myco_service_watch *watch, myco_result_cb 
     return node_handle_close_async(watch, done, data);
 }
 
-struct lookup_request {
-    struct node_request base;
-    const char *name, *tag;
-    unsigned timeout_ms;
-};
-
-static void begin_service_lookup(struct myco *node, struct node_request *base)
+static void start_lookup(struct myco_core *core, const struct node_operation *op)
 {
-    const struct lookup_request *request = MYCO_CONTAINER(base, struct lookup_request, base);
-    core_services_lookup(
-        node->core, request->name, request->tag, request->timeout_ms, base->cb, base->data);
+    core_services_lookup(core, op->name, op->text, op->timeout_ms, op->cb, op->data);
 }
 
 int myco_lookup_async(struct myco *node, const char *name, const char *tag, unsigned timeout_ms,
     myco_result_cb cb, void *data)
 {
-    struct lookup_request request = {{.begin = begin_service_lookup, .cb = cb, .data = data},
-        name ? name : "", tag ? tag : "", timeout_ms};
-    if (strlen(request.name) > MYCO_STATE_NAME_MAX || strlen(request.tag) > CORE_SERVICE_TAGS_MAX)
+    struct node_operation op = {
+        start_lookup, cb, data, timeout_ms, .name = name ? name : "", .text = tag ? tag : ""};
+    if (strlen(op.name) > MYCO_STATE_NAME_MAX || strlen(op.text) > CORE_SERVICE_TAGS_MAX)
         return node_fail(MYCO_EINVAL, "the service name or tag is too long");
-    return NODE_SUBMIT(node, &request, .strings = {&request.name, &request.tag});
+    return node_submit(node, &op);
 }
 
 int myco_lookup(struct myco *node, const char *name, const char *tag, struct myco_value *value,

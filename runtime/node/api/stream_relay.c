@@ -98,10 +98,12 @@ static int prepare_append(struct core_append *append, const struct myco_msg *msg
 enum delivery { DELIVER_NEVER, DELIVER_IF_STORED, DELIVER_ALWAYS };
 
 static int relay_message(struct myco *node, const struct myco_msg *msg, const char *stored_subject,
-    const struct myco_stream_publish_options *options, enum delivery delivery, myco_result_cb cb,
-    void *data, struct myco_err *err)
+    const struct myco_stream_publish_options *user_options, enum delivery delivery,
+    myco_result_cb cb, void *data, struct myco_err *err)
 {
-    int rc = node_check_on_loop(node, "myco_stream_relay_publish", err);
+    struct myco_stream_publish_options options;
+    int rc = NODE_COPY_OPTIONS(options, myco_stream_publish_options, user_options, err);
+    if (!rc) rc = node_check_on_loop(node, "myco_stream_relay_publish", err);
     if (rc) return rc;
     uint64_t stream = find_storing_stream(node, msg->subject);
     struct core_append append;
@@ -109,7 +111,7 @@ static int relay_message(struct myco *node, const struct myco_msg *msg, const ch
         return myco_err(err, MYCO_ENOTFOUND,
             "no stream stores this subject: create a stream whose subjects include it");
     rc = core_subject_check(node->core, msg->subject, err);
-    if (!rc) rc = prepare_append(&append, msg, stored_subject, options, err);
+    if (!rc) rc = prepare_append(&append, msg, stored_subject, &options, err);
     if (rc) return rc;
     if (!cb) cb = node_ignore_result;
     if (delivery == DELIVER_NEVER) {
@@ -133,7 +135,7 @@ static int relay_message(struct myco *node, const struct myco_msg *msg, const ch
 int myco_stream_relay_publish(struct myco *node, const struct myco_msg *msg, uint64_t if_next,
     myco_result_cb cb, void *data, struct myco_err *err)
 {
-    struct myco_stream_publish_options options = {.if_next = if_next};
+    struct myco_stream_publish_options options = {.size = sizeof options, .if_next = if_next};
     return relay_message(node, msg, NULL, &options, DELIVER_IF_STORED, cb, data, err);
 }
 
@@ -141,20 +143,14 @@ int myco_stream_relay_publish_with(struct myco *node, const struct myco_msg *msg
     const char *stored_subject, const struct myco_stream_publish_options *user_options,
     myco_result_cb cb, void *data, struct myco_err *err)
 {
-    struct myco_stream_publish_options options;
-    int rc = NODE_COPY_OPTIONS(options, myco_stream_publish_options, user_options, err);
-    return rc ? rc
-              : relay_message(node, msg, stored_subject, &options, DELIVER_ALWAYS, cb, data, err);
+    return relay_message(node, msg, stored_subject, user_options, DELIVER_ALWAYS, cb, data, err);
 }
 
 int myco_stream_relay_store(struct myco *node, const struct myco_msg *msg,
     const char *stored_subject, const struct myco_stream_publish_options *user_options,
     myco_result_cb cb, void *data, struct myco_err *err)
 {
-    struct myco_stream_publish_options options;
-    int rc = NODE_COPY_OPTIONS(options, myco_stream_publish_options, user_options, err);
-    return rc ? rc
-              : relay_message(node, msg, stored_subject, &options, DELIVER_NEVER, cb, data, err);
+    return relay_message(node, msg, stored_subject, user_options, DELIVER_NEVER, cb, data, err);
 }
 
 struct relayed_batch {

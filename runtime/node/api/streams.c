@@ -231,42 +231,17 @@ int myco_stream_read_async(struct myco_stream *stream, uint32_t partition, enum 
     return node_request(stream->septum.node, &request->base);
 }
 
-struct admin_request {
-    struct node_request base;
-    void (*run)(struct myco_core *core, const struct admin_request *request);
-    uint64_t septum;
-    struct myco_position position;
-    const char *text; /* Subjects, a reader's name, or NULL */
-    unsigned timeout_ms;
-};
-
-static void begin_admin_request(struct myco *node, struct node_request *base)
+static void start_stream_info(struct myco_core *core, const struct node_operation *op)
 {
-    const struct admin_request *request = MYCO_CONTAINER(base, struct admin_request, base);
-    request->run(node->core, request);
-}
-
-static int submit_admin_request(struct myco_stream *stream,
-    void (*run)(struct myco_core *core, const struct admin_request *request),
-    struct myco_position position, const char *text, unsigned timeout_ms, myco_result_cb cb,
-    void *data)
-{
-    struct admin_request request = {{.begin = begin_admin_request, .cb = cb, .data = data}, run,
-        stream->septum.id, position, text, timeout_ms};
-    return NODE_SUBMIT(stream->septum.node, &request, .strings = {&request.text});
-}
-
-static void run_stream_info(struct myco_core *core, const struct admin_request *request)
-{
-    core_stream_inspect(
-        core, request->septum, request->timeout_ms, request->base.cb, request->base.data);
+    core_stream_inspect(core, op->septum, op->timeout_ms, op->cb, op->data);
 }
 
 int myco_stream_info_async(
     struct myco_stream *stream, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
-    return submit_admin_request(
-        stream, run_stream_info, (struct myco_position){0, 0}, NULL, timeout_ms, cb, data);
+    struct node_operation op = {
+        start_stream_info, cb, data, timeout_ms, .septum = stream->septum.id};
+    return node_submit(stream->septum.node, &op);
 }
 
 int myco_stream_info(
@@ -276,32 +251,32 @@ int myco_stream_info(
     return NODE_BLOCK(&call, myco_stream_info_async, stream, timeout_ms);
 }
 
-static void run_delete_message(struct myco_core *core, const struct admin_request *request)
+static void start_delete_message(struct myco_core *core, const struct node_operation *op)
 {
-    core_stream_delete_message(core, request->septum, &request->position, request->timeout_ms,
-        request->base.cb, request->base.data);
+    core_stream_delete_message(core, op->septum, &op->position, op->timeout_ms, op->cb, op->data);
 }
 
-static void run_erase_message(struct myco_core *core, const struct admin_request *request)
+static void start_erase_message(struct myco_core *core, const struct node_operation *op)
 {
-    core_stream_erase_message(core, request->septum, &request->position, request->timeout_ms,
-        request->base.cb, request->base.data);
+    core_stream_erase_message(core, op->septum, &op->position, op->timeout_ms, op->cb, op->data);
 }
 
 static int submit_deletion(struct myco_stream *stream,
-    void (*run)(struct myco_core *core, const struct admin_request *request),
+    void (*start)(struct myco_core *core, const struct node_operation *op),
     const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     NODE_REQUIRE(position, myco_thread_err());
     if (!position->offset)
         return node_fail(MYCO_EINVAL, "the offset must not be 0: stream offsets begin at 1");
-    return submit_admin_request(stream, run, *position, NULL, timeout_ms, cb, data);
+    struct node_operation op = {
+        start, cb, data, timeout_ms, .septum = stream->septum.id, .position = *position};
+    return node_submit(stream->septum.node, &op);
 }
 
 int myco_stream_delete_message_async(struct myco_stream *stream,
     const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
-    return submit_deletion(stream, run_delete_message, position, timeout_ms, cb, data);
+    return submit_deletion(stream, start_delete_message, position, timeout_ms, cb, data);
 }
 
 int myco_stream_delete_message(struct myco_stream *stream, const struct myco_position *position,
@@ -314,7 +289,7 @@ int myco_stream_delete_message(struct myco_stream *stream, const struct myco_pos
 int myco_stream_erase_message_async(struct myco_stream *stream,
     const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
-    return submit_deletion(stream, run_erase_message, position, timeout_ms, cb, data);
+    return submit_deletion(stream, start_erase_message, position, timeout_ms, cb, data);
 }
 
 int myco_stream_erase_message(struct myco_stream *stream, const struct myco_position *position,
@@ -324,17 +299,16 @@ int myco_stream_erase_message(struct myco_stream *stream, const struct myco_posi
     return NODE_BLOCK(&call, myco_stream_erase_message_async, stream, position, timeout_ms);
 }
 
-static void run_trim(struct myco_core *core, const struct admin_request *request)
+static void start_trim(struct myco_core *core, const struct node_operation *op)
 {
-    core_stream_trim(core, request->septum, &request->position, request->timeout_ms,
-        request->base.cb, request->base.data);
+    core_stream_trim(core, op->septum, &op->position, op->timeout_ms, op->cb, op->data);
 }
 
 int myco_stream_trim_async(struct myco_stream *stream, const struct myco_position *first,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     NODE_REQUIRE(first, myco_thread_err());
-    return submit_deletion(stream, run_trim, first, timeout_ms, cb, data);
+    return submit_deletion(stream, start_trim, first, timeout_ms, cb, data);
 }
 
 int myco_stream_trim(struct myco_stream *stream, const struct myco_position *first,
@@ -347,10 +321,10 @@ int myco_stream_trim(struct myco_stream *stream, const struct myco_position *fir
 #define BAD_READER_MESSAGE                                                                         \
     "a reader name must be 1 to 63 printable characters without spaces or '/'"
 
-static void run_commit_offset(struct myco_core *core, const struct admin_request *request)
+static void start_commit_offset(struct myco_core *core, const struct node_operation *op)
 {
-    core_stream_ack_up_to(core, request->septum, request->text, &request->position,
-        request->timeout_ms, request->base.cb, request->base.data);
+    core_stream_ack_up_to(
+        core, op->septum, op->text, &op->position, op->timeout_ms, op->cb, op->data);
 }
 
 int myco_stream_commit_offset_async(struct myco_stream *stream, const char *reader,
@@ -359,7 +333,9 @@ int myco_stream_commit_offset_async(struct myco_stream *stream, const char *read
     NODE_REQUIRE(position, myco_thread_err());
     if (!reader || !myco__state_name_is_valid(reader))
         return node_fail(MYCO_EINVAL, BAD_READER_MESSAGE);
-    return submit_admin_request(stream, run_commit_offset, *position, reader, timeout_ms, cb, data);
+    struct node_operation op = {start_commit_offset, cb, data, timeout_ms,
+        .septum = stream->septum.id, .position = *position, .text = reader};
+    return node_submit(stream->septum.node, &op);
 }
 
 int myco_stream_commit_offset(struct myco_stream *stream, const char *reader,
@@ -369,19 +345,20 @@ int myco_stream_commit_offset(struct myco_stream *stream, const char *reader,
     return NODE_BLOCK(&call, myco_stream_commit_offset_async, stream, reader, position, timeout_ms);
 }
 
-static void run_delete_group(struct myco_core *core, const struct admin_request *request)
+static void start_delete_group(struct myco_core *core, const struct node_operation *op)
 {
-    core_stream_delete_reader(core, request->septum, request->text, request->position.partition,
-        request->timeout_ms, request->base.cb, request->base.data);
+    core_stream_delete_reader(
+        core, op->septum, op->text, op->position.partition, op->timeout_ms, op->cb, op->data);
 }
 
 int myco_stream_delete_group_async(struct myco_stream *stream, const char *reader,
     uint32_t partition, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
-    struct myco_position position = {partition, 0};
     if (!reader || !myco__state_name_is_valid(reader))
         return node_fail(MYCO_EINVAL, BAD_READER_MESSAGE);
-    return submit_admin_request(stream, run_delete_group, position, reader, timeout_ms, cb, data);
+    struct node_operation op = {start_delete_group, cb, data, timeout_ms,
+        .septum = stream->septum.id, .position = {partition}, .text = reader};
+    return node_submit(stream->septum.node, &op);
 }
 
 int myco_stream_delete_group(struct myco_stream *stream, const char *reader, uint32_t partition,
@@ -391,25 +368,24 @@ int myco_stream_delete_group(struct myco_stream *stream, const char *reader, uin
     return NODE_BLOCK(&call, myco_stream_delete_group_async, stream, reader, partition, timeout_ms);
 }
 
-static void run_set_subjects(struct myco_core *core, const struct admin_request *request)
+static void start_set_subjects(struct myco_core *core, const struct node_operation *op)
 {
-    core_stream_bind(core, request->septum, request->text, request->timeout_ms, request->base.cb,
-        request->base.data);
+    core_stream_bind(core, op->septum, op->text, op->timeout_ms, op->cb, op->data);
 }
 
 int myco_stream_set_subjects_async(struct myco_stream *stream, const char *subjects,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     NODE_REQUIRE(subjects, myco_thread_err());
-    struct myco_position no_position = {0, 0};
     struct myco_slice pattern;
     for (const char *cursor = subjects; myco_subjects_next(&cursor, &pattern);)
         if (myco_subject_check(pattern, true, myco_thread_err())) return MYCO_EINVAL;
     if (strlen(subjects) > MYCO_SUBJECTS_MAX)
         return node_fail(
             MYCO_ETOOBIG, "the subjects of the stream exceed %d bytes in total", MYCO_SUBJECTS_MAX);
-    return submit_admin_request(
-        stream, run_set_subjects, no_position, subjects, timeout_ms, cb, data);
+    struct node_operation op = {
+        start_set_subjects, cb, data, timeout_ms, .septum = stream->septum.id, .text = subjects};
+    return node_submit(stream->septum.node, &op);
 }
 
 int myco_stream_set_subjects(
@@ -434,24 +410,16 @@ uint32_t myco_stream_partitions(const struct myco_stream *stream)
     return partition_count > 0 ? (uint32_t)partition_count : 0;
 }
 
-struct partitions_request {
-    struct node_request base;
-    const struct myco_stream *stream;
-};
-
-static void begin_count_partitions(struct myco *node, struct node_request *base)
+static void start_count_partitions(struct myco_core *core, const struct node_operation *op)
 {
-    const struct myco_stream *stream =
-        MYCO_CONTAINER(base, struct partitions_request, base)->stream;
-    (void)node;
-    base->cb(
-        &(struct myco_result){.message = "", .count = myco_stream_partitions(stream)}, base->data);
+    const struct myco_septum_record *septum = myco_state_septum(core->state, op->septum);
+    uint64_t count = septum ? septum->options.shard_count : 0;
+    op->cb(&(struct myco_result){.message = "", .count = count}, op->data);
 }
 
 int myco_stream_partitions_async(const struct myco_stream *stream, myco_result_cb cb, void *data)
 {
     if (node_check_not_deleted(&stream->septum, myco_thread_err())) return MYCO_ECLOSED;
-    struct partitions_request request = {
-        {.begin = begin_count_partitions, .cb = cb, .data = data}, stream};
-    return NODE_SUBMIT(stream->septum.node, &request, .strings = {NULL});
+    struct node_operation op = {start_count_partitions, cb, data, .septum = stream->septum.id};
+    return node_submit(stream->septum.node, &op);
 }

@@ -4,21 +4,13 @@
 #include "consensus/state/state.h"
 #include "node/api/blocking.h"
 
-struct trace_request {
-    struct node_request base;
-    const char *septum; /* NULL to trace a message */
-    unsigned flags, timeout_ms;
-    struct myco_slice key;
-};
-
-static void begin_trace(struct myco *node, struct node_request *base)
+static void start_trace(struct myco_core *core, const struct node_operation *op)
 {
-    const struct trace_request *trace = MYCO_CONTAINER(base, struct trace_request, base);
-    if (trace->septum)
-        myco_core_trace(node->core, trace->septum, trace->key, trace->flags & MYCO_TRACE_READ,
-            trace->timeout_ms, base->cb, base->data);
+    if (op->name)
+        myco_core_trace(
+            core, op->name, op->key, op->flags & MYCO_TRACE_READ, op->timeout_ms, op->cb, op->data);
     else
-        myco_core_trace_subject(node->core, trace->key, base->cb, base->data);
+        myco_core_trace_subject(core, op->key, op->cb, op->data);
 }
 
 int myco_trace_async(struct myco *node, const char *septum, struct myco_slice key, unsigned flags,
@@ -27,9 +19,9 @@ int myco_trace_async(struct myco *node, const char *septum, struct myco_slice ke
     if (septum && !*septum) return node_fail(MYCO_EINVAL, "the name of the septum is empty");
     if ((septum && strlen(septum) > MYCO_STATE_NAME_MAX) || key.size > MYCO_KEY_SIZE_MAX)
         return node_fail(MYCO_ETOOBIG, "the septum's name or the key is too long");
-    struct trace_request trace = {
-        {.begin = begin_trace, .cb = cb, .data = data}, septum, flags, timeout_ms, key};
-    return NODE_SUBMIT(node, &trace, .strings = {&trace.septum}, .slices = {&trace.key});
+    struct node_operation op = {
+        start_trace, cb, data, timeout_ms, flags, .name = septum, .key = key};
+    return node_submit(node, &op);
 }
 
 int myco_trace(struct myco *node, const char *septum, struct myco_slice key, unsigned flags,

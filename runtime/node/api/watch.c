@@ -199,13 +199,7 @@ int myco_watch_token(struct myco_watch *watch, struct myco_value *value, struct 
 {
     struct watch_token_args token = {.watch = watch};
     int rc = node_call(watch->handle.node, write_watch_token, &token);
-    char *bytes = rc ? NULL : myco_try_alloc(token.out.size);
-    if (bytes) {
-        memcpy(bytes, token.out.data, token.out.size);
-        *value = (struct myco_value){bytes, token.out.size, 0, 0, bytes};
-    } else if (rc == 0) {
-        rc = MYCO_ENOMEM;
-    }
+    if (rc == 0) rc = myco_value_copy(value, myco_buf_as_slice(&token.out), 0, 0);
     myco_buf_free(&token.out);
     return rc ? myco_err(err, rc, "watch: %s", myco_strerror(rc)) : 0;
 }

@@ -108,24 +108,17 @@ int myco_write_behind(struct myco_septum *septum, const char *name,
         septum, name, options, cb, data, node_wait_for_start, NULL, behind, err);
 }
 
-struct flush_call {
-    struct node_request base;
-    struct myco_septum *septum;
-};
-
-static void begin_flush(struct myco *node, struct node_request *base)
+static void start_flush(struct myco_core *core, const struct node_operation *op)
 {
-    const struct flush_call *call = MYCO_CONTAINER(base, struct flush_call, base);
-    core_writers_flush(node->core, call->septum->id, base->cb, base->data);
+    core_writers_flush(core, op->septum, op->cb, op->data);
 }
 
 int myco_write_behind_flush_async(struct myco_septum *septum, myco_result_cb cb, void *data)
 {
     int rc = node_check_not_deleted(septum, myco_thread_err());
     if (rc) return rc;
-    struct flush_call *call = myco_alloc(sizeof *call);
-    *call = (struct flush_call){{.begin = begin_flush, .cb = cb, .data = data}, septum};
-    return node_request(septum->node, &call->base);
+    struct node_operation op = {start_flush, cb, data, .septum = septum->id};
+    return node_submit(septum->node, &op);
 }
 
 int myco_write_behind_flush(struct myco_septum *septum, struct myco_err *err)

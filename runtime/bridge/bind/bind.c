@@ -43,6 +43,14 @@ int myco__push_status(lua_State *L, int status, const struct myco_err *err)
     return 1;
 }
 
+int myco__push_uv_status(lua_State *L, int rc)
+{
+    if (rc == 0) return myco__push_status(L, 0, NULL);
+    luaL_pushfail(L);
+    lua_pushfstring(L, "%s: %s", uv_err_name(rc), uv_strerror(rc));
+    return 2;
+}
+
 int myco__push_document(lua_State *L, struct myco_slice document)
 {
     const char *error;
@@ -198,15 +206,18 @@ struct myco__resource *myco__resource_new(lua_State *L, struct myco *node,
 
 static void free_resource(struct myco__resource *resource)
 {
+    if (resource->callback) myco__callback_release(resource->callback);
     if (resource->userdata) *resource->userdata = NULL;
     myco_list_remove(&resource->link);
     myco_unref(resource->node);
     myco_free(resource);
 }
 
-int myco__resource_fail(lua_State *L, struct myco__resource *resource, const struct myco_err *err)
+int myco__resource_finish(lua_State *L, struct myco__resource *resource, int status, void *handle,
+    const struct myco_err *err)
 {
-    if (resource->callback) myco__callback_release(resource->callback);
+    resource->handle = handle;
+    if (status == 0) return 1;
     free_resource(resource);
     return myco__push_err(L, err);
 }

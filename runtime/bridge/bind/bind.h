@@ -55,13 +55,15 @@ struct myco__resource {
     struct myco *node;
     struct myco__callback *callback; /* NULL if it has no callback */
     void *handle;
-    void (*release)(struct myco__resource *resource); /* Must also release `callback` */
+    void (*release)(struct myco__resource *resource); /* Closes `handle` */
 };
 /* Creates a resource and pushes its userdata. `node` is NULL, or is at stack index 1. */
 struct myco__resource *myco__resource_new(lua_State *L, struct myco *node,
     struct myco__callback *callback, void (*release)(struct myco__resource *resource));
-/* Frees a resource whose registration has failed, and pushes the error. */
-int myco__resource_fail(lua_State *L, struct myco__resource *resource, const struct myco_err *err);
+/* Ends a binding that has created a resource. If `status` is 0, sets the resource's handle and returns
+ * its userdata. Otherwise frees the resource, and returns the error. */
+int myco__resource_finish(lua_State *L, struct myco__resource *resource, int status, void *handle,
+    const struct myco_err *err);
 /* Releases the resources of `node`, or of all nodes if it is NULL. */
 void myco__release_resources(struct myco__lua_state *state, const struct myco *node);
 int myco__lua_release_resource(lua_State *L);
@@ -120,6 +122,8 @@ int myco__push_start_status(lua_State *L, int status, struct myco__callback *cal
     } while (0)
 /* Pushes true if `status` is 0, and otherwise the error. */
 int myco__push_status(lua_State *L, int status, const struct myco_err *err);
+/* Pushes true if `rc` is 0, and otherwise nil and a message in luv's form: "EACCES: …". */
+int myco__push_uv_status(lua_State *L, int rc);
 /* Pushes a MessagePack document as a Lua value, or the error EPROTO if it is malformed. */
 int myco__push_document(lua_State *L, struct myco_slice document);
 /* Pushes nil, the message and the error name of a failed result. */

@@ -27,7 +27,6 @@ static void on_event(const struct myco_event *event, void *data)
 static void unwatch_events(struct myco__resource *resource)
 {
     myco_unwatch_events(resource->handle, NULL, NULL); /* Synchronous on the loop thread. */
-    myco__callback_release(resource->callback);
 }
 
 /* follow(node, from, function(event)): returns a resource that watches cluster events. For `from`,
@@ -35,16 +34,14 @@ static void unwatch_events(struct myco__resource *resource)
 static int watch_events(lua_State *L)
 {
     struct myco_err err = {0};
-    struct myco_event_watch *watch;
+    struct myco_event_watch *watch = NULL;
     struct myco *node = myco__check_node(L, 1);
     lua_Integer from = luaL_checkinteger(L, 2);
     struct myco__resource *resource =
         myco__resource_new(L, node, myco__callback_new(L, 3), unwatch_events);
-    if (myco_watch_events(node, from < 0 ? UINT64_MAX : (uint64_t)from, on_event,
-            resource->callback, &watch, &err))
-        return myco__resource_fail(L, resource, &err);
-    resource->handle = watch;
-    return 1;
+    int rc = myco_watch_events(
+        node, from < 0 ? UINT64_MAX : (uint64_t)from, on_event, resource->callback, &watch, &err);
+    return myco__resource_finish(L, resource, rc, watch, &err);
 }
 
 static int push_failure(lua_State *L, const void *payload)
@@ -65,21 +62,18 @@ static void on_failure(const struct myco_failure *failure, void *data)
 static void unwatch_failures(struct myco__resource *resource)
 {
     myco_unwatch_failures(resource->handle, NULL, NULL);
-    myco__callback_release(resource->callback);
 }
 
 /* watch_failures(node, function(failure)): returns a resource. */
 static int watch_failures(lua_State *L)
 {
     struct myco_err err = {0};
-    struct myco_failure_watch *watch;
+    struct myco_failure_watch *watch = NULL;
     struct myco *node = myco__check_node(L, 1);
     struct myco__resource *resource =
         myco__resource_new(L, node, myco__callback_new(L, 2), unwatch_failures);
-    if (myco_watch_failures(node, on_failure, resource->callback, &watch, &err))
-        return myco__resource_fail(L, resource, &err);
-    resource->handle = watch;
-    return 1;
+    int rc = myco_watch_failures(node, on_failure, resource->callback, &watch, &err);
+    return myco__resource_finish(L, resource, rc, watch, &err);
 }
 
 /* failure(node, module or nil): returns {module =, code =, message =}, or nil. */

@@ -85,21 +85,12 @@ static int share_released_port(lua_State *L)
     return 0;
 }
 
-static int push_uv_error(lua_State *L, int rc)
-{
-    luaL_pushfail(L);
-    lua_pushfstring(L, "%s: %s", uv_err_name(rc), uv_strerror(rc));
-    return 2;
-}
-
 /* listen_socket(socket, backlog): returns true, or nil and a message. */
 static int listen_socket(lua_State *L)
 {
     int rc =
         myco_os_socket_listen((myco_socket_t)luaL_checkinteger(L, 1), (int)luaL_checkinteger(L, 2));
-    if (rc) return push_uv_error(L, rc);
-    lua_pushboolean(L, true);
-    return 1;
+    return myco__push_uv_status(L, rc);
 }
 
 /* accept_socket(socket): returns a connection, nothing if none waits, or nil and a message. */
@@ -107,7 +98,7 @@ static int accept_socket(lua_State *L)
 {
     myco_socket_t client;
     int rc = myco_os_socket_accept((myco_socket_t)luaL_checkinteger(L, 1), &client);
-    if (rc) return rc == UV_EAGAIN ? 0 : push_uv_error(L, rc);
+    if (rc) return rc == UV_EAGAIN ? 0 : myco__push_uv_status(L, rc);
     lua_pushinteger(L, client);
     return 1;
 }

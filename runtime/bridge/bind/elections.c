@@ -18,14 +18,9 @@ static void on_election_state(const struct myco_election_state *state, void *dat
     myco__callback_invoke(data, push_election_state, state);
 }
 
-static void release_callback(void *data)
-{
-    myco__callback_release(data);
-}
-
 static void resign_candidacy(struct myco__resource *resource)
 {
-    myco_resign(resource->handle, release_callback, resource->callback);
+    myco_resign(resource->handle, NULL, NULL);
 }
 
 /* campaign(node, name, priority, labels or nil, cooldown_ms, function(state)): makes the node a
@@ -33,7 +28,7 @@ static void resign_candidacy(struct myco__resource *resource)
 static int election_campaign(lua_State *L)
 {
     struct myco_err err = {0};
-    struct myco_election *election;
+    struct myco_election *election = NULL;
     struct myco *node = myco__check_node(L, 1);
     const char *name = myco__check_text(L, 2);
     lua_Integer priority = luaL_optinteger(L, 3, 0);
@@ -45,11 +40,9 @@ static int election_campaign(lua_State *L)
         .cooldown_ms = myco__optional_ms(L, 5)};
     struct myco__resource *resource =
         myco__resource_new(L, node, myco__callback_new(L, 6), resign_candidacy);
-    if (myco_campaign_with(
-            node, name, &options, on_election_state, resource->callback, &election, &err))
-        return myco__resource_fail(L, resource, &err);
-    resource->handle = election;
-    return 1;
+    int rc = myco_campaign_with(
+        node, name, &options, on_election_state, resource->callback, &election, &err);
+    return myco__resource_finish(L, resource, rc, election, &err);
 }
 
 static int push_leadership(lua_State *L, const void *payload)
@@ -70,22 +63,20 @@ static void on_leadership(const struct myco_leadership *leadership, void *data)
 
 static void stop_observing(struct myco__resource *resource)
 {
-    myco_unobserve(resource->handle, release_callback, resource->callback);
+    myco_unobserve(resource->handle, NULL, NULL);
 }
 
 /* observe(node, name, function(leadership)): returns a resource that watches an election. */
 static int election_observe(lua_State *L)
 {
     struct myco_err err = {0};
-    struct myco_observer *observer;
+    struct myco_observer *observer = NULL;
     struct myco *node = myco__check_node(L, 1);
     const char *name = myco__check_text(L, 2);
     struct myco__resource *resource =
         myco__resource_new(L, node, myco__callback_new(L, 3), stop_observing);
-    if (myco_observe(node, name, on_leadership, resource->callback, &observer, &err))
-        return myco__resource_fail(L, resource, &err);
-    resource->handle = observer;
-    return 1;
+    int rc = myco_observe(node, name, on_leadership, resource->callback, &observer, &err);
+    return myco__resource_finish(L, resource, rc, observer, &err);
 }
 
 /* hand_over(node, name, to, timeout_ms, callback): transfers leadership, and yields true. */
@@ -118,7 +109,6 @@ static void on_lock_state(const struct myco_lock_state *state, void *data)
 static void release_lock(struct myco__resource *resource)
 {
     myco_unlock(resource->handle, NULL, NULL); /* Does nothing after lock_release(). */
-    if (resource->callback) myco__callback_release(resource->callback);
 }
 
 static unsigned check_permit_count(lua_State *L, int index)
@@ -133,7 +123,7 @@ static unsigned check_permit_count(lua_State *L, int index)
 static int lock_acquire(lua_State *L)
 {
     struct myco_err err = {0};
-    struct myco_lock *lock;
+    struct myco_lock *lock = NULL;
     struct myco *node = myco__check_node(L, 1);
     const char *name = myco__check_text(L, 2);
     struct myco_lock_options options = {.permits = check_permit_count(L, 3),
@@ -141,10 +131,8 @@ static int lock_acquire(lua_State *L)
         .wait_ms = myco__optional_ms(L, 5)};
     struct myco__resource *resource =
         myco__resource_new(L, node, myco__callback_new(L, 6), release_lock);
-    if (myco_lock_async(node, name, &options, on_lock_state, resource->callback, &lock, &err))
-        return myco__resource_fail(L, resource, &err);
-    resource->handle = lock;
-    return 1;
+    int rc = myco_lock_async(node, name, &options, on_lock_state, resource->callback, &lock, &err);
+    return myco__resource_finish(L, resource, rc, lock, &err);
 }
 
 /* The lock's callback may be running until the release completes. */

@@ -48,7 +48,6 @@ static void on_load(struct myco_load *load, void *data)
 static void close_loader(struct myco__resource *resource)
 {
     myco_loader_close(resource->handle, NULL, NULL);
-    myco__callback_release(resource->callback);
 }
 
 /* loader(node, septum, ttl_ms, timeout_ms, function(load, key)): returns a resource. Each load must
@@ -56,7 +55,7 @@ static void close_loader(struct myco__resource *resource)
 static int loader_open(lua_State *L)
 {
     struct myco_err err = {0};
-    struct myco_loader *loader;
+    struct myco_loader *loader = NULL;
     struct myco *node = myco__check_node(L, 1);
     struct myco_septum *septum = myco__check_septum(L, 2);
     struct myco_loader_options options = {.size = sizeof options,
@@ -65,10 +64,8 @@ static int loader_open(lua_State *L)
     if (myco__is_on_other_loop(L, node)) return myco__push_other_loop_error(L, "loader");
     struct myco__resource *resource =
         myco__resource_new(L, node, myco__callback_new(L, 5), close_loader);
-    if (myco_loader(septum, &options, on_load, resource->callback, &loader, &err))
-        return myco__resource_fail(L, resource, &err);
-    resource->handle = loader;
-    return 1;
+    int rc = myco_loader(septum, &options, on_load, resource->callback, &loader, &err);
+    return myco__resource_finish(L, resource, rc, loader, &err);
 }
 
 static int push_load_result(lua_State *L, const void *payload)
@@ -133,7 +130,6 @@ static void on_batch(struct myco_batch *batch, void *data)
 static void close_writer(struct myco__resource *resource)
 {
     myco_write_behind_close(resource->handle, NULL, NULL);
-    myco__callback_release(resource->callback);
 }
 
 /* write_behind(node, septum, name, prefix, size, every_ms, function(batch, changes)): returns a
@@ -141,7 +137,7 @@ static void close_writer(struct myco__resource *resource)
 static int open_writer(lua_State *L)
 {
     struct myco_err err = {0};
-    struct myco_write_behind_writer *writer;
+    struct myco_write_behind_writer *writer = NULL;
     struct myco *node = myco__check_node(L, 1);
     struct myco_septum *septum = myco__check_septum(L, 2);
     const char *name = myco__check_text(L, 3);
@@ -152,10 +148,8 @@ static int open_writer(lua_State *L)
     if (myco__is_on_other_loop(L, node)) return myco__push_other_loop_error(L, "write_behind");
     struct myco__resource *resource =
         myco__resource_new(L, node, myco__callback_new(L, 7), close_writer);
-    if (myco_write_behind(septum, name, &options, on_batch, resource->callback, &writer, &err))
-        return myco__resource_fail(L, resource, &err);
-    resource->handle = writer;
-    return 1;
+    int rc = myco_write_behind(septum, name, &options, on_batch, resource->callback, &writer, &err);
+    return myco__resource_finish(L, resource, rc, writer, &err);
 }
 
 /* written(node, batch, reason or nil): ends a batch. With a reason, it failed and is retried. */

@@ -28,13 +28,8 @@ static int start_lookup(lua_State *L)
 {
     const char *host = myco__check_text(L, 1);
     int family = (int)luaL_checkinteger(L, 2);
-    struct myco_os_lookup **lookup = lua_newuserdatauv(L, sizeof(void *), 0);
-    *lookup = NULL;
-    if (luaL_newmetatable(L, LOOKUP_TYPE)) {
-        lua_pushcfunction(L, release_lookup);
-        lua_setfield(L, -2, "__gc");
-    }
-    lua_setmetatable(L, -2);
+    struct myco_os_lookup **lookup =
+        myco__new_userdata(L, sizeof(void *), LOOKUP_TYPE, release_lookup);
     int rc = myco_os_lookup_start(host, family, lookup);
     return rc ? push_error_name(L, rc) : 1;
 }

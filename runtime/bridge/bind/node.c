@@ -327,9 +327,7 @@ static int node_is_open(lua_State *L)
 
 static int release_value(lua_State *L)
 {
-    struct myco_value *value = lua_touserdata(L, 1);
-    if (value->owner || value->data) myco_value_release(value);
-    memset(value, 0, sizeof *value);
+    myco_value_release(lua_touserdata(L, 1));
     return 0;
 }
 
@@ -353,7 +351,6 @@ static int node_inspect(lua_State *L)
     if (myco_inspect(node, topic, value, &err)) return myco__push_err(L, &err);
     int result_count = push_document_unless_empty(L, value);
     myco_value_release(value);
-    memset(value, 0, sizeof *value);
     return result_count;
 }
 
@@ -440,7 +437,6 @@ static void unexpose_function(struct myco__resource *resource)
 {
     myco_expose(resource->node, resource->handle, on_unexposed_call, NULL);
     myco_free(resource->handle);
-    myco__callback_release(resource->callback);
 }
 
 /* expose(node, name, fn): registers `fn`, which must not yield, until the result is released. */
@@ -453,12 +449,9 @@ static int node_expose(lua_State *L)
     struct myco__resource *resource =
         myco__resource_new(L, node, myco__callback_new(L, 3), unexpose_function);
     int status = myco_expose(node, name, on_host_function_call, resource->callback);
-    if (status) {
+    if (status)
         myco_err(&err, status, "cannot register the function %s: %s", name, myco_strerror(status));
-        return myco__resource_fail(L, resource, &err);
-    }
-    resource->handle = myco_strdup(name);
-    return 1;
+    return myco__resource_finish(L, resource, status, status ? NULL : myco_strdup(name), &err);
 }
 
 const luaL_Reg myco__node_functions[] = {{"open", node_open}, {"close", node_close},

@@ -72,7 +72,6 @@ static void close_subscription(struct myco__resource *resource)
     if (subscription->sub)
         myco_unsubscribe(subscription->sub, NULL, NULL); /* Synchronous on the loop thread. */
     myco__callback_release(subscription->on_gap);
-    myco__callback_release(resource->callback);
     myco_free(subscription);
 }
 
@@ -94,24 +93,13 @@ static int cytoplasm_subscribe(lua_State *L)
     struct myco__resource *resource =
         myco__resource_new(L, node, myco__callback_new(L, 7), close_subscription);
     *subscription = (struct lua_subscription){resource->callback, myco__callback_new(L, 8), NULL};
-    resource->handle = subscription;
-    if (myco_subscribe(node, subject, &options, on_subscription_message, subscription,
-            &subscription->sub, &err)) {
+    int rc = myco_subscribe(
+        node, subject, &options, on_subscription_message, subscription, &subscription->sub, &err);
+    if (rc) {
         myco__callback_release(subscription->on_gap);
         myco_free(subscription);
-        return myco__resource_fail(L, resource, &err);
     }
-    return 1;
-}
-
-/* handled(subscription, count): reports `count` messages as processed, so that more may arrive. */
-static int cytoplasm_ack_messages(lua_State *L)
-{
-    struct myco__resource *resource = myco__check_resource(L, 1);
-    if (resource)
-        myco_sub_ack(
-            ((struct lua_subscription *)resource->handle)->sub, (unsigned)luaL_checkinteger(L, 2));
-    return 0;
+    return myco__resource_finish(L, resource, rc, rc ? NULL : subscription, &err);
 }
 
 /* Returns the handle in a subscription's resource, or NULL if its node has closed. */
@@ -119,6 +107,14 @@ static struct myco_sub *check_subscription(lua_State *L)
 {
     struct myco__resource *resource = myco__check_resource(L, 1);
     return resource ? ((struct lua_subscription *)resource->handle)->sub : NULL;
+}
+
+/* handled(subscription, count): reports `count` messages as processed, so that more may arrive. */
+static int cytoplasm_ack_messages(lua_State *L)
+{
+    struct myco_sub *sub = check_subscription(L);
+    if (sub) myco_sub_ack(sub, (unsigned)luaL_checkinteger(L, 2));
+    return 0;
 }
 
 /* drain_subscription(subscription, timeout_ms, callback): yields true. */

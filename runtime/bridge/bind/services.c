@@ -10,7 +10,7 @@ static void withdraw_service(struct myco__resource *resource)
 static int service_advertise(lua_State *L)
 {
     struct myco_err err = {0};
-    struct myco_service *service;
+    struct myco_service *service = NULL;
     struct myco *node = myco__check_node(L, 1);
     const char *name = myco__check_text(L, 2);
     struct myco_service_options options = {.size = sizeof options,
@@ -18,10 +18,8 @@ static int service_advertise(lua_State *L)
         .version = myco__opt_text(L, 4, NULL),
         .tags = myco__opt_text(L, 5, NULL)};
     struct myco__resource *resource = myco__resource_new(L, node, NULL, withdraw_service);
-    if (myco_advertise(node, name, &options, &service, &err))
-        return myco__resource_fail(L, resource, &err);
-    resource->handle = service;
-    return 1;
+    int rc = myco_advertise(node, name, &options, &service, &err);
+    return myco__resource_finish(L, resource, rc, service, &err);
 }
 
 /* service_health(service, is_healthy): sets the health of an advertised service. */
@@ -51,7 +49,6 @@ static void on_instances_changed(const struct myco_result *result, void *data)
 static void unwatch_services(struct myco__resource *resource)
 {
     myco_service_unwatch(resource->handle);
-    myco__callback_release(resource->callback);
 }
 
 /* service_watch(node, name or nil, tag or nil, function(instances)): returns a resource. The
@@ -59,15 +56,14 @@ static void unwatch_services(struct myco__resource *resource)
 static int service_watch(lua_State *L)
 {
     struct myco_err err = {0};
-    struct myco_service_watch *watch;
+    struct myco_service_watch *watch = NULL;
     struct myco *node = myco__check_node(L, 1);
     const char *name = myco__opt_text(L, 2, NULL), *tag = myco__opt_text(L, 3, NULL);
     struct myco__resource *resource =
         myco__resource_new(L, node, myco__callback_new(L, 4), unwatch_services);
-    if (myco_service_watch(node, name, tag, on_instances_changed, resource->callback, &watch, &err))
-        return myco__resource_fail(L, resource, &err);
-    resource->handle = watch;
-    return 1;
+    int rc =
+        myco_service_watch(node, name, tag, on_instances_changed, resource->callback, &watch, &err);
+    return myco__resource_finish(L, resource, rc, watch, &err);
 }
 
 const luaL_Reg myco__service_functions[] = {{"advertise", service_advertise},

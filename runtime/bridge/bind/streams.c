@@ -453,7 +453,6 @@ static void on_record(const struct myco_stream_record *record, void *data)
 static void close_consumer(struct myco__resource *resource)
 {
     myco_consumer_close(resource->handle, NULL, NULL); /* Synchronous on the loop thread. */
-    if (resource->callback) myco__callback_release(resource->callback);
 }
 
 static uint64_t number_field(lua_State *L, int index, const char *name)
@@ -510,7 +509,7 @@ static void check_consume_options(lua_State *L, int index, struct myco_consume_o
 static int stream_consume(lua_State *L)
 {
     struct myco_err err = {0};
-    struct myco_consumer *consumer;
+    struct myco_consumer *consumer = NULL;
     struct myco *node = myco__check_node(L, 1);
     struct myco_stream *stream = check_stream(L, 2);
     const char *name = myco__opt_text(L, 3, NULL);
@@ -519,13 +518,10 @@ static int stream_consume(lua_State *L)
     struct myco__callback *on_ready = myco__callback_new(L, 6);
     struct myco__callback *on_each_record = lua_isnil(L, 5) ? NULL : myco__callback_new(L, 5);
     struct myco__resource *resource = myco__resource_new(L, node, on_each_record, close_consumer);
-    if (myco_consume_async(stream, name, &options, on_each_record ? on_record : NULL,
-            resource->callback, myco__on_done_result, on_ready, &consumer, &err)) {
-        myco__callback_release(on_ready);
-        return myco__resource_fail(L, resource, &err);
-    }
-    resource->handle = consumer;
-    return 1;
+    int rc = myco_consume_async(stream, name, &options, on_each_record ? on_record : NULL,
+        resource->callback, myco__on_done_result, on_ready, &consumer, &err);
+    if (rc) myco__callback_release(on_ready);
+    return myco__resource_finish(L, resource, rc, consumer, &err);
 }
 
 /* fetch(consumer, count, wait_ms, callback): the callback gets a list of messages. */

@@ -13,12 +13,6 @@ static int tls_gc(lua_State *L)
     return 0;
 }
 
-/* Returns the path at `index`, or "" if it is nil. */
-static const char *optional_path(lua_State *L, int index)
-{
-    return lua_isnoneornil(L, index) ? "" : myco__check_text(L, index);
-}
-
 static struct myco_tls_session **push_tls(lua_State *L)
 {
     return myco__new_userdata(L, sizeof(struct myco_tls_session *), TLS_SESSION_METATABLE, tls_gc);
@@ -29,7 +23,8 @@ static int tls_open(lua_State *L)
 {
     lua_settop(L, 4);
     const char *host = lua_isnil(L, 1) ? NULL : myco__check_text(L, 1);
-    struct myco_pem_files files = {optional_path(L, 2), optional_path(L, 3), optional_path(L, 4)};
+    struct myco_pem_files files = {
+        myco__opt_text(L, 2, ""), myco__opt_text(L, 3, ""), myco__opt_text(L, 4, "")};
     struct myco_tls_session **tls = push_tls(L);
     struct myco_err err = {0};
     int rc = host ? myco_tls_session_connect(host, &files, tls, &err)
@@ -49,7 +44,8 @@ static int tls_server_close(lua_State *L)
 static int tls_server_new(lua_State *L)
 {
     lua_settop(L, 3);
-    struct myco_pem_files files = {optional_path(L, 1), optional_path(L, 2), optional_path(L, 3)};
+    struct myco_pem_files files = {
+        myco__opt_text(L, 1, ""), myco__opt_text(L, 2, ""), myco__opt_text(L, 3, "")};
     struct myco_tls_server **server = myco__new_userdata(
         L, sizeof(struct myco_tls_server *), TLS_SERVER_METATABLE, tls_server_close);
     struct myco_err err = {0};

@@ -41,7 +41,6 @@ static bool on_page(const struct myco_watch_page *page, void *data)
 static void stop_watch(struct myco__resource *resource)
 {
     myco_unwatch(resource->handle, NULL, NULL); /* No callback can follow, as this is the loop. */
-    myco__callback_release(resource->callback);
 }
 
 /* watch(septum, prefix, token, node, function(page)): returns a resource. The watch pauses after
@@ -49,7 +48,7 @@ static void stop_watch(struct myco__resource *resource)
 static int watch_start(lua_State *L)
 {
     struct myco_err err = {0};
-    struct myco_watch *watch;
+    struct myco_watch *watch = NULL;
     struct myco_septum *septum = myco__check_septum(L, 1);
     struct myco_slice prefix = myco__check_slice(L, 2), token = myco__check_slice(L, 3);
     struct myco *node = myco__check_node(L, 4);
@@ -57,10 +56,8 @@ static int watch_start(lua_State *L)
     lua_insert(L, 1); /* myco__resource_new() expects the node at index 1. */
     struct myco__resource *resource =
         myco__resource_new(L, node, myco__callback_new(L, 6), stop_watch);
-    if (myco_watch(septum, prefix, token, on_page, resource->callback, &watch, &err))
-        return myco__resource_fail(L, resource, &err);
-    resource->handle = watch;
-    return 1;
+    int rc = myco_watch(septum, prefix, token, on_page, resource->callback, &watch, &err);
+    return myco__resource_finish(L, resource, rc, watch, &err);
 }
 
 /* watch_more(watch): resumes the watch. */

@@ -7,21 +7,10 @@
 #include "platform/named_pipe.h"
 #include "platform/service.h"
 
-static int push_uv_status(lua_State *L, int rc)
-{
-    if (rc == 0) {
-        lua_pushboolean(L, true);
-        return 1;
-    }
-    luaL_pushfail(L);
-    lua_pushfstring(L, "%s: %s", uv_err_name(rc), uv_strerror(rc));
-    return 2;
-}
-
 static int push_connection(lua_State *L, const void *payload)
 {
     int fd_or_error = *(const int *)payload;
-    if (fd_or_error < 0) return push_uv_status(L, fd_or_error);
+    if (fd_or_error < 0) return myco__push_uv_status(L, fd_or_error);
     lua_pushinteger(L, fd_or_error);
     return 1;
 }
@@ -34,7 +23,6 @@ static void on_connection(int fd_or_error, void *callback)
 static void release_listener(struct myco__resource *resource)
 {
     myco_os_pipe_close(resource->handle);
-    myco__callback_release(resource->callback);
 }
 
 static int close_listener(lua_State *L)
@@ -54,7 +42,7 @@ static int listen_pipe(lua_State *L)
     int rc = myco_os_pipe_listen(&listener, myco__state_of(L)->loop, name, on_connection, callback);
     if (rc) {
         myco__callback_release(callback);
-        return push_uv_status(L, rc);
+        return myco__push_uv_status(L, rc);
     }
     lua_newtable(L);
     myco__resource_new(L, NULL, callback, release_listener)->handle = listener;
@@ -66,7 +54,7 @@ static int listen_pipe(lua_State *L)
 /* check_pipe_owner(handle): returns true unless the pipe belongs to another user. */
 static int check_pipe_owner(lua_State *L)
 {
-    return push_uv_status(L, myco_os_pipe_check_owner((intptr_t)luaL_checkinteger(L, 1)));
+    return myco__push_uv_status(L, myco_os_pipe_check_owner((intptr_t)luaL_checkinteger(L, 1)));
 }
 
 /* make_private(fd or path): makes a file or directory accessible only to its owner. */
@@ -79,7 +67,7 @@ static int make_private(lua_State *L)
 
 static int push_service_status(lua_State *L, bool succeeded, const char *error)
 {
-    return succeeded ? push_uv_status(L, 0) : myco__push_failure(L, MYCO_EIO, error);
+    return succeeded ? myco__push_uv_status(L, 0) : myco__push_failure(L, MYCO_EIO, error);
 }
 
 /* create_service_directory(name, path) */

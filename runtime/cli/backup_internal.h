@@ -1,9 +1,9 @@
-/* The state and functions that the commands in backup_list_and_verify.c and restore_cluster.c
- * share. */
+/* The state and functions that the commands `backup list`, `backup verify` and `restore` share. They use
+ * a store without a cluster. */
 #pragma once
 
-#include "cli/backup_list_and_verify.h"
 #include "cli/blocking_store_client.h"
+#include "cli/command.h"
 
 struct backup_command {
     char *url, *key, *to_url, *to_key_file, *at_time, *septum;
@@ -40,3 +40,17 @@ int backup_read_object(struct backup_command *backup, const struct myco_manifest
 uint64_t backup_manifest_data_bytes(const struct myco_manifest *manifest);
 uint64_t backup_wall_ms(struct backup_command *backup);
 void backup_format_time(uint64_t ms, char text[32]);
+
+/* Receives a segment. If `status` is 0, `key` and `bytes` are valid during the call. Otherwise
+ * `message` names the corrupt or missing (ENOTFOUND) object. Return nonzero to stop iterating. */
+typedef int (*backup_segment_cb)(
+    int status, const char *message, const char *key, struct myco_slice bytes, void *data);
+
+/* Reads every segment of the manifest's streams. Returns the callback's last result. */
+int backup_read_segments(struct backup_store *store, const struct myco_manifest *manifest,
+    backup_segment_cb cb, void *data);
+
+/* Fails with ENOTFOUND if a septum lacks a data object. With `skip_missing`, it instead empties
+ * each such septum (or stream that lacks a segment) in the manifest, and lists it on stderr. */
+int backup_check_missing_objects(struct backup_store *store, struct myco_manifest *manifest,
+    bool skip_missing, struct myco_err *err);

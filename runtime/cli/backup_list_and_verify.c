@@ -1,5 +1,5 @@
 /* The commands `backup list` and `backup verify`, and backup-reading code shared with `restore`. */
-#include "cli/backup_list_and_verify.h"
+#include "cli/backup_internal.h"
 
 #include <ctype.h>
 #include <stdio.h>
@@ -13,8 +13,6 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
-#include "cli/backup_internal.h"
-#include "cli/backup_stream_segments.h"
 #include "consensus/state/state.h"
 #include "platform/file.h"
 

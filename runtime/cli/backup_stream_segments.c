@@ -1,6 +1,6 @@
 /* Finds and verifies the segments of a manifest's streams (stream/segment.h). It loads one
  * partition at a time, as a restoring node would, and reads each segment that the table lists. */
-#include "cli/backup_stream_segments.h"
+#include "cli/backup_internal.h"
 
 #include "base/err.h"
 #include "base/hash.h"

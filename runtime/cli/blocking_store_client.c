@@ -31,23 +31,19 @@ static int wait_for_response(struct backup_store *store, struct store_response *
     return myco_err(response->err, MYCO_EIO, "the object store did not respond");
 }
 
-static void set_result(struct store_response *response, int status, const char *message)
+static void set_result(int status, const char *message, void *data)
 {
+    struct store_response *response = data;
     response->done = true;
     response->status = status;
     if (status) myco_err(response->err, status, "%.200s", message);
-}
-
-static void on_done(int status, const char *message, void *data)
-{
-    set_result(data, status, message);
 }
 
 static void on_get(int status, const char *message, struct myco_buf *bytes, void *data)
 {
     struct store_response *response = data;
     if (status == 0) myco_buf_move(response->bytes, bytes);
-    set_result(response, status, message);
+    set_result(status, message, response);
 }
 
 static void on_manifests_listed(
@@ -64,7 +60,7 @@ static void on_manifests_listed(
         entry->modified_ms = infos[i].modified_ms;
         response->manifest_count++;
     }
-    set_result(response, status, message);
+    set_result(status, message, response);
 }
 
 static void on_markers_listed(
@@ -72,7 +68,7 @@ static void on_markers_listed(
 {
     struct store_response *response = data;
     response->markers = myco_markers_summarize(infos, count, 0);
-    set_result(response, status, message);
+    set_result(status, message, response);
 }
 
 static void on_chain_result(
@@ -83,7 +79,7 @@ static void on_chain_result(
         *response->manifest = *manifest;
         memset(manifest, 0, sizeof *manifest);
     }
-    set_result(response, status, message);
+    set_result(status, message, response);
 }
 
 /* Claims new incarnations in the store until one exceeds `above`. The restored records may come
@@ -170,7 +166,7 @@ int backup_store_put(struct backup_store *store, const char *key, struct myco_sl
 {
     struct store_response response = {.err = err};
     store->node_store.object->ops->put(
-        store->node_store.object, key, bytes, flags, on_done, &response);
+        store->node_store.object, key, bytes, flags, set_result, &response);
     return wait_for_response(store, &response) ? myco_err_wrap(err, myco_err_code(err), "%s", key)
                                                : 0;
 }
@@ -179,7 +175,7 @@ int backup_store_put_buf(struct backup_store *store, const char *key, struct myc
     int flags, struct myco_err *err)
 {
     struct store_response response = {.err = err};
-    myco_object_put_buf(store->node_store.object, key, bytes, flags, on_done, &response);
+    myco_object_put_buf(store->node_store.object, key, bytes, flags, set_result, &response);
     return wait_for_response(store, &response) ? myco_err_wrap(err, myco_err_code(err), "%s", key)
                                                : 0;
 }
@@ -187,7 +183,7 @@ int backup_store_put_buf(struct backup_store *store, const char *key, struct myc
 int backup_store_delete(struct backup_store *store, const char *key, struct myco_err *err)
 {
     struct store_response response = {.err = err};
-    store->node_store.object->ops->del(store->node_store.object, key, on_done, &response);
+    store->node_store.object->ops->del(store->node_store.object, key, set_result, &response);
     return wait_for_response(store, &response) ? myco_err_wrap(err, myco_err_code(err), "%s", key)
                                                : 0;
 }
@@ -310,7 +306,7 @@ int backup_write_manifest(struct backup_store *store, struct myco_chain *chain,
     struct myco_manifest *manifest, struct myco_err *err)
 {
     struct store_response response = {.err = err};
-    myco_chain_write_manifest(chain, manifest, on_done, &response);
+    myco_chain_write_manifest(chain, manifest, set_result, &response);
     if (wait_for_response(store, &response) == 0) return 0;
     return myco_err_wrap(
         err, myco_err_code(err), "cannot write the manifest of the restored backup");

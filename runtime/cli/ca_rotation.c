@@ -7,7 +7,7 @@
  *     finish     new          new      -             new
  *
  * A step that was interrupted can be run again. */
-#include "cli/ca_rotation.h"
+#include "cli/command.h"
 
 #include <stdio.h>
 #include <time.h>

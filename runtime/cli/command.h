@@ -19,6 +19,11 @@ struct myco_command {
     int (*run)(int argc, char **argv, struct myco_err *err);
 };
 
+extern const struct myco_command myco_run_command, myco_check_command, myco_recover_command,
+    myco_backup_list_command, myco_backup_verify_command, myco_restore_command, myco_init_command,
+    myco_token_command, myco_renew_command, myco_ca_prepare_command, myco_ca_switch_command,
+    myco_ca_finish_command, myco_keygen_command;
+
 /* The NULL-terminated list of all commands, defined in main.c. */
 extern const struct myco_command *const myco_commands[];
 

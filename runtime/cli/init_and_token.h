@@ -5,8 +5,6 @@
 #include "cli/command.h"
 #include "cli/options.h"
 
-extern const struct myco_command myco_init_command, myco_token_command;
-
 void get_node_name(const char *given_name, char *name, size_t size); /* NULL: the host name */
 
 /* Finds the node's TLS directory (NAME.tls by default) and sets the option `tls`. If the directory

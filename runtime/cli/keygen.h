@@ -3,8 +3,6 @@
 
 #include "cli/command.h"
 
-extern const struct myco_command myco_keygen_command;
-
 /* Writes a secret and a newline to stdout. If stdout is a file, first makes it accessible only to
  * its owner, regardless of the umask. Fails with EDENIED if another user owns the file, or EIO. */
 int myco_print_secret(const char *secret, struct myco_err *err);

@@ -5,19 +5,13 @@
 
 #include "base/descriptors.h"
 #include "bridge/bridge.h"
-#include "cli/backup_list_and_verify.h"
-#include "cli/ca_rotation.h"
+#include "cli/command.h"
 #include "cli/completion.h"
-#include "cli/init_and_token.h"
-#include "cli/keygen.h"
-#include "cli/renew_certificate.h"
-#include "cli/run.h"
 #include "module_commands.h"
 #include "mycorrizal.h"
 
 #if __has_include("sim/sim.h")
 #include "base/err.h"
-#include "cli/recover_quorum_command.h"
 #include "platform/process.h"
 #include "platform/service.h"
 #include "sim/sim.h"

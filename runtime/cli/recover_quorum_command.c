@@ -3,7 +3,7 @@
  * they had is lost. All members are probed first, because any may have replaced a voter since this
  * node stopped. If one responds, it may still be serving, so nothing is changed. If one times out,
  * the operator must confirm with --yes that it is not serving. */
-#include "cli/recover_quorum_command.h"
+#include "cli/command.h"
 
 #include <stdio.h>
 #include <string.h>

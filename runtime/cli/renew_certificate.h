@@ -3,8 +3,6 @@
 
 #include "cli/command.h"
 
-extern const struct myco_command myco_renew_command;
-
 /* Renews node.pem, and admin.token if it exists, with the CA key in the same directory. */
 int myco_renew_tls_directory(const char *dir, struct myco_err *err);
 

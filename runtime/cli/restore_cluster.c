@@ -12,8 +12,6 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cli/backup_internal.h"
-#include "cli/backup_stream_segments.h"
-#include "cli/restore_missing_objects.h"
 
 #define RECENT_WRITE_MS    30000 /* A write this recent means that a cluster uses the store. */
 #define SEGMENT_KEY_PREFIX "t/"  /* The prefix of archived stream segments. */

@@ -1,11 +1,10 @@
 /* Finds the septa whose objects are missing before a restore changes anything. */
-#include "cli/restore_missing_objects.h"
 
 #include <stdio.h>
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "cli/backup_stream_segments.h"
+#include "cli/backup_internal.h"
 #include "consensus/state/state.h"
 #include "object/manifest_catalog.h"
 

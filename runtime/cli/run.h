@@ -3,8 +3,6 @@
 
 #include "cli/command.h"
 
-extern const struct myco_command myco_run_command, myco_check_command;
-
 /* Implements `run`, and a module's command that has the same options. With `needs_control`, the
  * option --control is required. */
 int myco_run_node(int argc, char **argv, bool needs_control, struct myco_err *err);

@@ -108,7 +108,15 @@ endif()
 if(MYCO_PROGRAMS)
   install(TARGETS mycorrizal RUNTIME ${program})
   add_dependencies(myco_installed mycorrizal)
-  install(FILES runtime/cli/mycorrizal.1 pulse/pulse.1 DESTINATION ${CMAKE_INSTALL_MANDIR}/man1 ${program})
+  set(man_dir ${PROJECT_BINARY_DIR}/man)
+  set(man_sources cmake/man_pages.cmake runtime/cli/mycorrizal.1.in pulse/pulse.1.in
+    docs/reference/mycorrizal.md docs/reference/options.md docs/reference/pulse.md docs/reference/events.md)
+  add_custom_command(OUTPUT ${man_dir}/mycorrizal.1 ${man_dir}/pulse.1
+    COMMAND ${CMAKE_COMMAND} -DSOURCE=${PROJECT_SOURCE_DIR} -DOUTPUT=${man_dir} -P ${PROJECT_SOURCE_DIR}/cmake/man_pages.cmake
+    DEPENDS ${man_sources} COMMENT "Generating the man pages" VERBATIM)
+  add_custom_target(myco_man_pages DEPENDS ${man_dir}/mycorrizal.1 ${man_dir}/pulse.1)
+  add_dependencies(mycorrizal myco_man_pages)
+  install(FILES ${man_dir}/mycorrizal.1 ${man_dir}/pulse.1 DESTINATION ${CMAKE_INSTALL_MANDIR}/man1 ${program})
 endif()
 
 if(NOT PROJECT_IS_TOP_LEVEL)
@@ -153,7 +161,7 @@ if(MYCO_TESTS AND LINUX) # scripts/ports checks the files of the other systems.
     -DLIBRARY=$<TARGET_FILE:myco_shared> -DSYMBOLS=${PROJECT_SOURCE_DIR}/runtime/test/symbols.txt
     -P ${PROJECT_SOURCE_DIR}/runtime/test/symbols.cmake)
   add_test(NAME c/manual COMMAND ${CMAKE_COMMAND} -DPROGRAM=$<TARGET_FILE:mycorrizal>
-    -DMANUAL=${PROJECT_SOURCE_DIR}/runtime/cli/mycorrizal.1 -P ${PROJECT_SOURCE_DIR}/runtime/test/manual.cmake)
+    -DMANUAL=${man_dir}/mycorrizal.1 -P ${PROJECT_SOURCE_DIR}/runtime/test/manual.cmake)
   if(NOT MYCO_SANITIZE)
     add_test(NAME c/symbols_static COMMAND ${CMAKE_COMMAND} -DNM=${CMAKE_NM}
       -DLIBRARY=$<TARGET_FILE:myco_static> -DSYMBOLS=${PROJECT_SOURCE_DIR}/runtime/test/symbols.txt

@@ -1,4 +1,4 @@
--- pulse: a REPL on a live node, and one-shot commands. See pulse.1.
+-- pulse: a REPL on a live node, and one-shot commands. See pulse(1).
 
 local client <const> = require "pulse.client"
 local command <const> = require "pulse.command"

@@ -82,8 +82,8 @@ describe("the manual, the man pages and the examples", function()
   local UNRELATED <const> = { ["batch:drop"] = true, ["db0:keys"] = true }
 
   it("use no old name", function()
-    local paths <const> = source.lines(source.run("find", "README.md", "docs", "pulse/pulse.1",
-      "runtime/cli/mycorrizal.1", "scripts/examples", "runtime/bindings/go/examples", "-type", "f", "-not", "-name",
+    local paths <const> = source.lines(source.run("find", "README.md", "docs", "pulse/pulse.1.in",
+      "runtime/cli/mycorrizal.1.in", "scripts/examples", "runtime/bindings/go/examples", "-type", "f", "-not", "-name",
       "*.png", "-not", "-path", "docs/reference/renamed.md"))
     local is_old <const>, found <const> = {}, {}
     for _, name in ipairs(renamed.c()) do is_old[name.old] = true end

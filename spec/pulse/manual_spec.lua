@@ -3,8 +3,8 @@
 local command = require "mycorrizal.command"
 local helper = require "spec.support.helper"
 
-local function read_page(path)
-  local file <close> = assert(io.open(path))
+local function read_page(name)
+  local file <close> = assert(io.open(helper.build .. "/man/" .. name))
   local text = file:read("a"):gsub("\\f.", ""):gsub("\\([-e])", "%1"):gsub('"', "")
   return text
 end
@@ -20,13 +20,9 @@ end)
 
 describe("the man page", function()
   it("of pulse names every command", function()
-    local headings, missing = ",", {}
-    local part = read_page("pulse/pulse.1"):match("\n%.SH COMMANDS(.*)\n%.SH EVENTS")
-    for heading in part:gmatch("\n%.TP\n%.%u+ ([^\n]+)") do
-      headings = ("%s %s,"):format(headings, (heading:gsub(" +", " "):gsub(" ,", ",")))
-    end
+    local page, missing = read_page("pulse.1"), {}
     for _, definition in ipairs(command.all()) do
-      if not headings:find(", " .. definition.name:gsub("%-", "%%-") .. "[ ,]") then
+      if not page:find("\n.SS pulse " .. definition.name .. "\n", 1, true) then
         missing[#missing + 1] = definition.name
       end
     end
@@ -34,12 +30,21 @@ describe("the man page", function()
   end)
 
   it("of mycorrizal names every command", function()
-    local page, missing, count = read_page("runtime/cli/mycorrizal.1"), {}, 0
+    local page, missing, count = read_page("mycorrizal.1"), {}, 0
     for name in helper.run({ "--help" }).out:gmatch("\n  (%l[%l ]*%l)  ") do
       count = count + 1
-      if not page:find("\n.B mycorrizal " .. name .. "\n", 1, true) then missing[#missing + 1] = name end
+      if not page:find("\n.SS mycorrizal " .. name .. "\n", 1, true) then missing[#missing + 1] = name end
     end
     assert.is_true(count > 5)
     assert.same({}, missing)
   end)
+
+  for _, name in ipairs({ "mycorrizal.1", "pulse.1" }) do
+    it(name .. " has no Markdown and no placeholder left", function()
+      local page <const> = read_page(name)
+      for _, pattern in ipairs({ "`", "\n|", "\n#", "%]%(", "&%l+;", "\n@%u+@", "\n\n" }) do
+        assert.is_nil(page:match(pattern .. "[^\n]*"))
+      end
+    end)
+  end
 end)

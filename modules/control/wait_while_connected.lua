@@ -3,7 +3,7 @@
 local loop <const> = require "mycorrizal.io.loop"
 local task <const> = require "mycorrizal.task"
 
-local GRACE_MS <const> = 250 -- A client that has closed only its sending side still gets a prompt result.
+local GRACE_MS <const> = 250 -- Lets the wait send its request, even if the client has already left.
 
 --- Returns the results of wait(…), or fails with ETIMEDOUT soon after the client has left.
 ---@param request myco.http.request

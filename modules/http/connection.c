@@ -9,6 +9,7 @@
 #define WRITE_SIZE_MAX         (32 * 1024) /* Largest single write */
 #define UNSENT_LOW_WATER_BYTES (64 * 1024) /* Unsent bytes below which the handler resumes */
 #define CLOSE_LINGER_MS        1000
+#define STATUS_LINE_START      "HTTP"
 /* Bytes per ms. A client that stays below this rate for a whole timeout is disconnected. */
 #define BYTES_PER_MS_MIN 1
 
@@ -31,6 +32,17 @@ bool http_connection_is_idle(const struct http_connection *connection)
     return connection->phase == HTTP_PHASE_HEAD && !connection->input.size;
 }
 
+static void record_sent_bytes(struct http_output *output, size_t size)
+{
+    struct http_exchange *exchange = output->exchange;
+    output->sent_bytes += size;
+    if (!exchange) return;
+    size_t unsent_before = atomic_fetch_sub(&exchange->unsent_bytes, size);
+    if (unsent_before - size < UNSENT_LOW_WATER_BYTES &&
+        atomic_exchange(&exchange->wants_writable, false))
+        http_inbox_post(exchange->inbox, HTTP_EVENT_WRITABLE, exchange);
+}
+
 /* Appends `output` to the write queue. Frees it and returns false if the response has ended. */
 static bool append_output(struct http_connection *connection, struct http_output *output)
 {
@@ -39,6 +51,9 @@ static bool append_output(struct http_connection *connection, struct http_output
         http_output_free(output);
         return false;
     }
+    if (!connection->is_response_started) record_sent_bytes(output, connection->probe_count);
+    if (!connection->is_response_started || output->is_last) connection->probe_count = 0;
+    connection->allows_comment = output->allows_comment;
     *connection->output_tail = output;
     connection->output_tail = &output->next;
     connection->is_response_queued |= output->is_last;
@@ -106,22 +121,12 @@ static void reject_request(struct http_connection *connection, int status, const
     send_error(connection, status, reason, (struct myco_slice){NULL, 0});
 }
 
-void http_connection_end_input(struct http_connection *connection)
-{
-    struct http_exchange *exchange = connection->exchange;
-    connection->has_input_ended = true;
-    if (!exchange || connection->phase != HTTP_PHASE_RESPONSE) return;
-    atomic_store(&exchange->has_input_ended, true);
-    http_inbox_post(exchange->inbox, HTTP_EVENT_INPUT_ENDED, exchange);
-}
-
 static void dispatch_request(struct http_connection *connection)
 {
     struct http_exchange *exchange = connection->exchange;
     connection->phase = HTTP_PHASE_RESPONSE;
     http_socket_set_reading(connection->socket, false);
     http_socket_set_timer(connection->socket, connection->response_timeout_ms);
-    atomic_store(&exchange->has_input_ended, connection->has_input_ended);
     exchange->is_dispatched = http_inbox_post(exchange->inbox, HTTP_EVENT_REQUEST, exchange);
     if (!exchange->is_dispatched) reject_request(connection, 503, "the server is shutting down");
 }
@@ -321,17 +326,6 @@ static void end_response(struct http_connection *connection)
     parse_requests(connection);
 }
 
-static void record_sent_bytes(struct http_output *output, size_t size)
-{
-    struct http_exchange *exchange = output->exchange;
-    output->sent_bytes += size;
-    if (!exchange) return;
-    size_t unsent_before = atomic_fetch_sub(&exchange->unsent_bytes, size);
-    if (unsent_before - size < UNSENT_LOW_WATER_BYTES &&
-        atomic_exchange(&exchange->wants_writable, false))
-        http_inbox_post(exchange->inbox, HTTP_EVENT_WRITABLE, exchange);
-}
-
 static void pop_sent_output(struct http_connection *connection)
 {
     struct http_output *output = connection->output_head;
@@ -358,6 +352,24 @@ void http_connection_write(struct http_connection *connection)
     if (http_socket_is_flushed(connection->socket) && connection->phase <= HTTP_PHASE_WEBSOCKET &&
         connection->is_response_queued)
         end_response(connection);
+}
+
+void http_connection_probe(struct http_connection *connection)
+{
+    struct http_exchange *exchange = connection->exchange;
+    if (!exchange || connection->output_head || !http_socket_is_flushed(connection->socket)) return;
+    /* A TCP proxy needs several writes: it must fail to forward one before it rejects the next. */
+    if (connection->probe_count == strlen(STATUS_LINE_START)) return;
+    struct myco_buf bytes = {0};
+    if (connection->allows_comment)
+        http_write_chunk(&bytes, &exchange->head, myco_bytes(":\n", 2));
+    else if (!connection->is_response_started && atomic_load(&exchange->is_watched))
+        myco_buf_bytes(&bytes, &STATUS_LINE_START[connection->probe_count], 1);
+    if (bytes.size && !bytes.failed) {
+        connection->probe_count++;
+        http_socket_write(connection->socket, myco_buf_as_slice(&bytes));
+    }
+    myco_buf_free(&bytes);
 }
 
 /* Returns true if the client has met the minimum transfer rate, and restarts the timer. */

@@ -20,9 +20,8 @@ struct http_connection {
         HTTP_PHASE_WEBSOCKET,
         HTTP_PHASE_LINGER
     } phase;
-    bool is_rejected;     /* Over the connection limit, so it gets a 503 */
-    bool keep_alive;      /* Another request may follow */
-    bool has_input_ended; /* The client has closed at least its sending side */
+    bool is_rejected; /* Over the connection limit, so it gets a 503 */
+    bool keep_alive;  /* Another request may follow */
     char client_address[48];
     struct myco_buf input; /* Received bytes that are not parsed yet */
     size_t scanned_bytes;
@@ -33,6 +32,8 @@ struct http_connection {
     bool is_response_started; /* The handler has started its response */
     bool is_response_queued;  /* The last output of the response is queued */
     bool is_handler_done;     /* The handler has sent its last output */
+    bool allows_comment;      /* As in the latest output */
+    size_t probe_count;       /* Writes of http_connection_probe() before or during the response */
     struct http_frame_parser frame_parser;
     struct http_output *unsent_pongs; /* A queued output to which more pongs can be added */
     bool has_recent_input;            /* Input arrived since the last timer expiry */
@@ -44,9 +45,9 @@ struct http_connection {
 void http_connection_open(
     struct http_connection *connection, struct http_server *server, void *socket);
 bool http_connection_read(struct http_connection *connection, struct myco_slice bytes);
-/* Reports that no more input will arrive. Only a write can show whether the client still reads, so
- * the handler decides whether to respond. */
-void http_connection_end_input(struct http_connection *connection);
+/* Only a write shows whether a client has closed its connection, or only its sending side. If the
+ * handler waits, this writes what the response allows: its next byte, or an event stream's comment. */
+void http_connection_probe(struct http_connection *connection);
 /* Writes the queued output. Called on request, and whenever a full socket has drained. */
 void http_connection_write(struct http_connection *connection);
 bool http_connection_on_timeout(struct http_connection *connection);

@@ -33,7 +33,7 @@ struct http_exchange {
     atomic_bool awaits_response; /* Counts towards the request limit; no response yet */
     atomic_size_t unsent_bytes;
     atomic_bool is_disconnected; /* The client has disconnected */
-    atomic_bool has_input_ended; /* The client has closed at least its sending side */
+    atomic_bool is_watched;      /* The handler waits until the client disconnects */
     atomic_bool wants_writable;  /* The handler waits for HTTP_EVENT_WRITABLE */
     atomic_size_t unread_bytes;  /* Size of the WebSocket messages not yet handled */
     atomic_bool is_paused;       /* Reading is paused: too many unread messages */
@@ -59,6 +59,7 @@ struct http_output {
     bool is_last;
     bool closes_connection; /* Close the connection to mark the end of the response */
     bool starts_websocket;  /* The connection becomes a WebSocket after this output */
+    bool allows_comment;    /* An event stream is at the start of a line after this output */
     bool resumes_reading;   /* An output without bytes, which resumes reading WebSocket messages */
 };
 
@@ -80,7 +81,6 @@ enum http_event_kind {
     HTTP_EVENT_REQUEST,      /* A complete request has arrived */
     HTTP_EVENT_WRITABLE,     /* The unsent backlog has become small */
     HTTP_EVENT_DISCONNECTED, /* The client has disconnected */
-    HTTP_EVENT_INPUT_ENDED,  /* The client has closed at least its sending side */
     HTTP_EVENT_MESSAGE,      /* A WebSocket message has arrived */
     HTTP_EVENT_ERROR         /* An error to log; it has no exchange */
 };

@@ -24,7 +24,7 @@ MYCO_API int luaopen_http(lua_State *L);
 struct responder {
     struct http_exchange *exchange; /* Counted reference; NULL after the response */
     bool is_started, closes_connection;
-    bool is_websocket;
+    bool is_websocket, is_event_stream;
 };
 
 static int push_error(lua_State *L, const struct myco_err *err)
@@ -80,18 +80,23 @@ static int fail_exchange(lua_State *L)
 /* abandon(): ends the response of a client that has left, unless it is already complete. */
 static int abandon_exchange(lua_State *L)
 {
-    abort_exchange(luaL_checkudata(L, 1, EXCHANGE_METATABLE), 503,
-        "the client closed its side of the connection while it waited for the response");
+    abort_exchange(luaL_checkudata(L, 1, EXCHANGE_METATABLE), 503, "the client has disconnected");
     return 0;
 }
 
-/* has_left(): returns whether the client has disconnected, or has closed its sending side. */
+/* has_left(): returns whether the client has disconnected. */
 static int push_has_left(lua_State *L)
 {
-    struct http_exchange *exchange = check_responder(L)->exchange;
-    lua_pushboolean(
-        L, atomic_load(&exchange->is_disconnected) || atomic_load(&exchange->has_input_ended));
+    lua_pushboolean(L, atomic_load(&check_responder(L)->exchange->is_disconnected));
     return 1;
+}
+
+/* watch(): makes the server find out whether the client disconnects before the response starts. */
+static int watch_client(lua_State *L)
+{
+    const struct responder *responder = luaL_checkudata(L, 1, EXCHANGE_METATABLE);
+    if (responder->exchange) atomic_store(&responder->exchange->is_watched, true);
+    return 0;
 }
 
 static int gc_exchange(lua_State *L)
@@ -172,8 +177,8 @@ static int send_response(lua_State *L)
     return 0;
 }
 
-/* begin(status, lines): starts a streamed response. Returns false if the response must not have a
- * body, in which case it is already complete. */
+/* begin(status, lines, is_event_stream): starts a streamed response. Returns false if the response
+ * must not have a body, in which case it is already complete. */
 static int begin_response(lua_State *L)
 {
     struct responder *responder = check_responder(L);
@@ -187,7 +192,12 @@ static int begin_response(lua_State *L)
     check_complete(L, &bytes);
     responder->is_started = true;
     http_server_count_response(responder->exchange->server, status);
-    http_exchange_send(responder->exchange, &bytes, !has_body, responder->closes_connection);
+    responder->is_event_stream = has_body && lua_toboolean(L, 4);
+    http_exchange_send_output(
+        responder->exchange, (struct http_output){.bytes = bytes,
+                                 .is_last = !has_body,
+                                 .closes_connection = responder->closes_connection,
+                                 .allows_comment = responder->is_event_stream});
     if (!has_body) end_exchange(responder);
     lua_pushboolean(L, has_body);
     return 1;
@@ -219,13 +229,17 @@ static int send_chunk(lua_State *L)
     luaL_argcheck(L, responder->is_started, 1,
         "cannot write the response body: the response has not started yet");
     if (atomic_load(&exchange->is_disconnected)) return 0;
+    struct myco_slice part = module_opt_slice(L, 2);
     if (responder->is_websocket)
-        http_frame_write(&bytes, lua_toboolean(L, 3) ? HTTP_FRAME_TEXT : HTTP_FRAME_BINARY,
-            module_opt_slice(L, 2));
+        http_frame_write(&bytes, lua_toboolean(L, 3) ? HTTP_FRAME_TEXT : HTTP_FRAME_BINARY, part);
     else
-        http_write_chunk(&bytes, &exchange->head, module_opt_slice(L, 2));
+        http_write_chunk(&bytes, &exchange->head, part);
     check_complete(L, &bytes);
-    http_exchange_send(exchange, &bytes, false, responder->closes_connection);
+    bool ends_line = part.size && ((const char *)part.data)[part.size - 1] == '\n';
+    http_exchange_send_output(
+        exchange, (struct http_output){.bytes = bytes,
+                      .closes_connection = responder->closes_connection,
+                      .allows_comment = responder->is_event_stream && ends_line});
     atomic_store(&exchange->wants_writable, true);
     lua_pushboolean(L, atomic_load(&exchange->unsent_bytes) < UNSENT_HIGH_WATER);
     return 1;
@@ -342,12 +356,11 @@ static int remove_route(lua_State *L)
 }
 
 /* take(): returns the next event, or nothing: ("request", key, exchange), ("room", key) when output
- * may resume, ("gone", key) after a disconnect, ("eof", key) at the end of the client's input,
- * ("message", key, bytes, is_text), or ("trouble", text) for an error. `key` identifies the
- * exchange for as long as it exists. */
+ * may resume, ("gone", key) after a disconnect, ("message", key, bytes, is_text), or ("trouble",
+ * text) for an error. `key` identifies the exchange for as long as it exists. */
 static int pop_event(lua_State *L)
 {
-    static const char *const names[] = {"request", "room", "gone", "eof", "message", "trouble"};
+    static const char *const names[] = {"request", "room", "gone", "message", "trouble"};
     struct http_event event;
     if (!http_inbox_pop(check_inbox(L), &event)) return 0;
     lua_pushstring(L, names[event.kind]);
@@ -425,7 +438,7 @@ int luaopen_http(lua_State *L)
         {"answer", send_response}, {"begin", begin_response}, {"upgrade", upgrade_to_websocket},
         {"took", consume_message}, {"send", send_chunk}, {"finish", finish_response},
         {"fail", fail_exchange}, {"abandon", abandon_exchange}, {"has_left", push_has_left},
-        {"__gc", gc_exchange}, {NULL, NULL}};
+        {"watch", watch_client}, {"__gc", gc_exchange}, {NULL, NULL}};
     static const luaL_Reg functions[] = {
         {"open", open_inbox}, {"hmac", compute_hmac}, {"same", constant_time_equals}, {NULL, NULL}};
     http_share_tls_listeners(L);

@@ -56,7 +56,7 @@ struct http_socket {
     struct listener_tls_session *tls;
     struct myco_buf sending; /* The bytes of `write`, while that is in progress */
     struct myco_buf queued;  /* Output of TLS that waits for `write` */
-    bool wants_input, is_reading;
+    bool wants_input, is_reading, has_input_ended;
     struct http_connection connection;
 };
 

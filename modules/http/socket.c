@@ -45,7 +45,7 @@ void http_socket_close(struct http_socket *socket)
 static void resume(struct http_socket *socket)
 {
     http_connection_write(&socket->connection);
-    if (socket->connection.has_input_ended && socket->wants_input) http_socket_close(socket);
+    if (socket->has_input_ended && socket->wants_input) http_socket_close(socket);
 }
 
 static void run_deferred(uv_idle_t *idle)
@@ -146,6 +146,8 @@ static bool is_input_full(const struct http_socket *socket)
 static void check_for_reset(uv_timer_t *timer)
 {
     struct http_socket *socket = timer->data;
+    http_connection_probe(&socket->connection);
+    if (is_closing(socket)) return;
     ptrdiff_t rc = myco_os_socket_send(myco_os_socket_of(&socket->tcp), "", 0);
     if (rc < 0 && rc != UV_EAGAIN) http_socket_close(socket);
 }
@@ -154,21 +156,20 @@ static void stop_reading(struct http_socket *socket)
 {
     socket->is_reading = false;
     uv_read_stop((uv_stream_t *)&socket->tcp);
-    uv_timer_start(
-        &socket->reset_timer, check_for_reset, RESET_CHECK_INTERVAL_MS, RESET_CHECK_INTERVAL_MS);
+    uv_timer_start(&socket->reset_timer, check_for_reset, 0, RESET_CHECK_INTERVAL_MS);
 }
 
 static bool deliver_input(struct http_socket *socket, struct myco_slice bytes)
 {
     if (!socket->tls) return http_connection_read(&socket->connection, bytes);
     struct myco_buf plain = {0};
-    bool has_ended = !listener_session_receive(socket->tls, bytes, &plain, &socket->queued);
+    socket->has_input_ended =
+        !listener_session_receive(socket->tls, bytes, &plain, &socket->queued);
     flush(socket);
     bool is_ok =
         !plain.failed && socket->queued.size <= HTTP_READ_SIZE &&
         (!plain.size || http_connection_read(&socket->connection, myco_buf_as_slice(&plain)));
     myco_buf_free(&plain);
-    if (has_ended) http_connection_end_input(&socket->connection);
     return is_ok;
 }
 
@@ -183,16 +184,15 @@ static void on_alloc(uv_handle_t *handle, size_t size, uv_buf_t *buffer)
 static void on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t *buffer)
 {
     struct http_socket *socket = stream->data;
-    struct http_connection *connection = &socket->connection;
     bool is_ok = size == UV_EOF;
     if (size == 0) return;
     if (size > 0)
         is_ok = deliver_input(socket, myco_bytes(buffer->base, (size_t)size));
     else
-        http_connection_end_input(connection);
-    if (!is_ok || (connection->has_input_ended && socket->wants_input))
+        socket->has_input_ended = true;
+    if (!is_ok || (socket->has_input_ended && socket->wants_input))
         http_socket_close(socket);
-    else if (connection->has_input_ended || is_input_full(socket))
+    else if (socket->has_input_ended || is_input_full(socket))
         stop_reading(socket);
 }
 
@@ -202,7 +202,7 @@ void http_socket_set_reading(void *data, bool is_enabled)
     socket->wants_input = is_enabled;
     if (socket->is_reading && is_input_full(socket)) stop_reading(socket);
     if (!is_enabled || socket->is_reading || is_closing(socket)) return;
-    if (socket->connection.has_input_ended) {
+    if (socket->has_input_ended) {
         defer_resume(socket); /* The connection may first find another request in its buffer. */
         return;
     }

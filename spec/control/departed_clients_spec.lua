@@ -40,33 +40,55 @@ describe("the control plane", function()
     return connection
   end
 
-  -- The node cannot tell this from a closed connection, but the test can still see when the node closes its side.
-  local function leave(connection)
-    local start_ms <const> = loop.now_ms()
+  local function half_close(route)
+    local connection <const> = send(route)
     assert(connection.handle:shutdown())
-    local statuses <const> = raw.statuses(raw.read_all(connection))
-    assert.is_true(loop.now_ms() - start_ms < PROMPTLY_MS, "the node kept the connection")
-    return statuses[1]
+    return connection
+  end
+
+  local function read_until(connection, pattern)
+    local received = ""
+    repeat received = received .. assert(connection:read()) until received:find(pattern)
+  end
+
+  local function wait_for_close(connection)
+    local filter <const> = ("src %s and dport = :%d"):format(address, connection.handle:getsockname().port)
+    connection:close()
+    helper.wait_until("the node to close its side", PROMPTLY_MS / 1000, function()
+      return helper.run_program { "ss", "-Htn", filter }.out == ""
+    end)
   end
 
   for _, route in ipairs(EVENT_STREAMS) do
     it("ends " .. route .. " when its client leaves", function()
-      local connection <close> = send(route)
+      local connection <const> = send(route)
       assert.same({ 200 }, raw.statuses(connection:read()))
-      leave(connection)
+      wait_for_close(connection)
     end)
   end
 
-  it("ends a long poll when its client leaves, but still reports a change", function()
-    assert.equal(304, leave(send(LONG_POLL)))
-    assert.equal(200, leave(send "GET /values/shop?wait=60s"))
+  it("reports a change to a client that has closed only its sending side", function()
+    local poll <close> = half_close "GET /values/shop/late?wait=60s"
+    local events <close> = half_close "GET /changes/shop"
+    task.sleep "600ms" -- longer than the node needs to notice a closed connection
+    assert.equal(200, (api:ask("PUT", "/values/shop/late", { 1 })))
+    assert.same({ 200 }, raw.statuses(raw.read_all(poll)))
+    read_until(events, '"late"')
+  end)
+
+  it("waits for a reply for a client that has closed only its sending side", function()
+    local subscriber <close> = send "GET /subjects/slow"
+    read_until(subscriber, "ready")
+    local start_ms <const>, requester <close> = loop.now_ms(), half_close "POST /subjects/slow?wait=1s"
+    assert.same({ 504 }, raw.statuses(raw.read_all(requester)))
+    assert.is_true(loop.now_ms() - start_ms > 900)
   end)
 
   it("stops waiting for a reply when the requester leaves, but still publishes its message", function()
     local subscriber <close> = send "GET /subjects/unanswered"
-    repeat until assert(subscriber:read()):find "ready"
-    assert.equal(504, leave(send "POST /subjects/unanswered?wait=60s"))
-    assert.matches('"subject":"unanswered"', subscriber:read())
+    read_until(subscriber, "ready")
+    wait_for_close(send "POST /subjects/unanswered?wait=60s")
+    read_until(subscriber, '"subject":"unanswered"')
   end)
 
   it("completes the write of a client that has left", function()

@@ -1,4 +1,5 @@
--- Catches a request that still waits for events, and holds its slot, after its client has left.
+-- Catches a request that still waits for events, and holds its slot, after its client has left, and a client that
+-- loses its response because it has closed only its sending side.
 
 local certificates <const> = require "spec.support.certificates"
 local core <const> = require "mycorrizal.core"
@@ -14,7 +15,7 @@ import socket, ssl, sys
 plain = socket.create_connection(("127.0.0.1", int(sys.argv[1])), timeout=10)
 tls = ssl.create_default_context(cafile=sys.argv[2]).wrap_socket(plain, server_hostname="localhost")
 tls.sendall(sys.argv[3].encode())
-tls.unwrap()
+tls.close()
 ]]
 
 local function wait_until(what, is_done) return helper.wait_until(what, 5, is_done) end
@@ -67,6 +68,7 @@ describe("a client that leaves", function()
       ["uses HTTP/1.0"] = { request = "GET /wait HTTP/1.0\r\n\r\n" },
       ["has sent a CRLF"] = { request = REQUEST .. "\r\n" },
       ["has sent the start of another request"] = { more = "GET /next HT" },
+      ["has filled the input buffer"] = { more = REQUEST:rep(1200) },
       ["resets the connection"] = { resets = true },
     } do
       it(("ends %s if it %s"):format(kind, way), function()
@@ -108,7 +110,7 @@ describe("a client that leaves", function()
     assert_slots_are_free()
   end)
 
-  it("is noticed over TLS, if it ends the session but not the connection", function()
+  it("is noticed over TLS", function()
     local folder <const>, has_left = helper.new_folder(), false
     finally(function() helper.remove(folder) end)
     certificates.make(folder, "localhost")
@@ -119,8 +121,7 @@ describe("a client that leaves", function()
       return HANDLERS["a deferred response"](request, function() has_left = true end)
     end)
     helper.run_program { "python3", "-c", TLS_CLIENT, secure.address:match "%d+$", folder .. "/ca.pem", REQUEST }
-    assert.is_true(has_left)
-    assert.equal(1, secure:counts().answered[503])
+    wait_until("the notification", function() return has_left end)
   end)
 
   it("does not stop the server if the callback raises an error", function()
@@ -138,20 +139,80 @@ describe("a client that leaves", function()
     assert.matches("the mistake", wait_until("the log", function() return logged end))
     assert_slots_are_free()
   end)
+end)
 
-  it("still gets a whole download if it has closed only its sending side", function()
-    server:route("GET", "/wait", function(request)
-      return { body = function(send)
-        task.await(function(callback)
-          request.left = callback
-          return true
-        end)
-        send "all of it"
-      end }
-    end)
-    local connection <close> = assert(socket.connect(server.address))
-    connection:write(REQUEST)
+describe("a client that has closed only its sending side", function()
+  local DELAY <const> = "400ms" -- longer than the server needs to notice a closed connection
+  local server, has_left
+
+  before_each(function() server, has_left = assert(http.serve { listen = "127.0.0.1:0" }), false end)
+  after_each(function() server:close() end)
+
+  local function on_left() has_left = true end
+
+  local function half_close(request, handler)
+    server:route("GET", "/wait", handler)
+    local connection <const> = assert(socket.connect(server.address))
+    connection:write(request)
     assert(connection.handle:shutdown())
-    assert.matches("\r\nall of it\r\n0\r\n\r\n$", raw.read_all(connection))
+    return connection
+  end
+
+  local function stream(headers, first, second)
+    return function(request)
+      request.left = on_left
+      return { headers = headers, body = function(send)
+        send(first)
+        task.sleep(DELAY)
+        send(second)
+      end }
+    end
+  end
+
+  for kind, handler in pairs {
+    ["a handler that sets `left`"] = function(request)
+      request.left = on_left
+      task.sleep(DELAY)
+      return { body = "late" }
+    end,
+    ["a handler that defers them"] = function()
+      return { later = function(reply)
+        task.start(function()
+          task.sleep(DELAY)
+          reply(function() return { body = "late" } end)
+        end)
+        return on_left
+      end }
+    end,
+  } do
+    it("gets the responses of " .. kind, function()
+      local connection <close> = half_close(REQUEST:rep(2), handler)
+      assert.matches("^" .. ("HTTP/1%.1 200 OK\r\n.-\r\n\r\nlate"):rep(2) .. "$", raw.read_all(connection))
+      assert.is_false(has_left)
+    end)
+  end
+
+  it("gets an ordinary slow response in one piece", function()
+    local connection <close> = half_close(REQUEST, function()
+      task.sleep(DELAY)
+      return { body = "late" }
+    end)
+    assert.matches("^HTTP/1%.1 200 OK\r\n.*late$", connection:read())
   end)
+
+  local EVENTS <const> = { ["Content-Type"] = "text/event-stream" }
+  for kind, case in pairs {
+    ["an event stream"] = { EVENTS, "data: a\n\n", "data: b\n\n", "data: a\n\n[:\n]*data: b\n\n" },
+    ["an event stream that pauses within a line"] = { EVENTS, "data: a", "b\n\n", "[:\n]*data: ab\n\n" },
+    ["an encoded event stream"] = {
+      { ["Content-Type"] = "text/event-stream", ["Content-Encoding"] = "br" }, "a\n", "b\n", "a\nb\n",
+    },
+    ["a download"] = { {}, "a\n", "b\n", "a\nb\n" },
+  } do
+    it("gets all of " .. kind, function()
+      local connection <close> = half_close("GET /wait HTTP/1.0\r\n\r\n", stream(table.unpack(case, 1, 3)))
+      assert.matches("^HTTP/1%.1 200 OK\r\n.-\r\n\r\n" .. case[4] .. "$", raw.read_all(connection))
+      assert.is_false(has_left)
+    end)
+  end
 end)

@@ -58,7 +58,7 @@ local DEFAULT_OPTIONS <const> = {
 ---@field client string Address of the client.
 ---@field left fun()? A callback that your handler can set, to stop waiting. It is called once if the client disconnects
 --- before the response ends, even if that happened before you set it. A client that has closed only its sending side
---- also counts as disconnected. That client still gets the response, unless it is deferred or an event stream.
+--- is still connected.
 
 --- The HTTP response that the handler of a route returns.
 ---@class myco.http.answer
@@ -204,8 +204,8 @@ local function handle_next_event(self)
   elseif kind == "room" then
     responses.wake_senders(self, key, true)
   else
-    if kind == "gone" then responses.wake_senders(self, key, false) end
-    if socket and kind == "gone" then socket:finish() end
+    responses.wake_senders(self, key, false)
+    if socket then socket:finish() end
     if pending then departure.notify(pending) end
   end
   return kind

@@ -25,6 +25,11 @@ function M.notify(observer)
   if observer.left then call(observer.left) end
 end
 
+local function watch_once_set(observer, name, value)
+  rawset(observer, name, value)
+  if name == "left" then getmetatable(observer).exchange:watch() end
+end
+
 local Watch <const> = {
   __close = function(watch)
     if watch.observers[watch.key] == watch.observer then watch.observers[watch.key] = nil end
@@ -38,9 +43,11 @@ local Watch <const> = {
 ---@param observer { left: fun()? }
 ---@return table watch
 function M.watch(observers, key, exchange, observer)
-  observers[key] = observer
+  local watch <const> = { observers = observers, key = key, observer = observer, exchange = exchange }
+  watch.__newindex = watch_once_set
+  observers[key] = setmetatable(observer, watch)
   if exchange:has_left() then M.notify(observer) end
-  return setmetatable({ observers = observers, key = key, observer = observer }, Watch)
+  return setmetatable(watch, Watch)
 end
 
 return M

@@ -12,33 +12,27 @@ local function wake_senders(self, key, is_connected)
   for _, callback in ipairs(callbacks or {}) do callback(is_connected) end
 end
 
+-- Returns whether a response is an event stream to which the server can add a comment.
 local function is_event_stream(response)
+  local headers <const> = {}
   for name, value in pairs(response.headers or {}) do
-    if name:lower() == "content-type" then return tostring(value):lower():find "^text/event%-stream" ~= nil end
+    headers[name:lower()] = tostring(type(value) == "table" and value[1] or value):lower()
   end
-  return false
+  return not headers["content-encoding"] and (headers["content-type"] or ""):find "^text/event%-stream" ~= nil
 end
 
 local function stream_response(self, key, exchange, response)
   -- Without this header, nginx holds the parts back until its buffer is full.
   local buffering_header <const> = (response.headers or {})["X-Accel-Buffering"] and "" or "X-Accel-Buffering: no\r\n"
-  local has_body <const> = exchange:begin(response.status or 200, format_headers(response.headers) .. buffering_header)
+  local headers <const> = format_headers(response.headers) .. buffering_header
+  local has_body <const> = exchange:begin(response.status or 200, headers, is_event_stream(response))
   if not has_body then return response.body(function() return nil end) end -- It may have resources to release.
-  -- An event stream may write nothing for a long time, so it cannot wait for a write to fail.
-  local request <const>, is_abandoned = self.pending[key], false
-  local _ <close> = is_event_stream(response) and departure.watch(self.pending, key, exchange, { left = function()
-    is_abandoned = true
-    wake_senders(self, key, false)
-    exchange:abandon()
-    if request then departure.notify(request) end
-  end })
   response.body(function(bytes)
-    if is_abandoned then return nil end
     local has_capacity = exchange:send(bytes)
     if has_capacity == false then return self:wait_for_capacity(key) end
     return has_capacity
   end)
-  if not is_abandoned then exchange:finish() end
+  exchange:finish()
 end
 
 local function upgrade_to_websocket(self, key, exchange)
@@ -76,6 +70,7 @@ local function defer_response(self, key, exchange, defer_fn, label)
     exchange:abandon()
     if cancel then cancel() end
   end
+  exchange:watch()
   if exchange:has_left() then departure.notify(pending_response) end
 end
 

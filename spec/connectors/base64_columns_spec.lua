@@ -36,17 +36,47 @@ describe("bytes that pass through a program", function()
     assert.equal("hello|hello|hello|00ff|hello", (copy("", "")))
   end
 
+  -- One column has few values in the old encoding, and the other has more than are examined.
+  local function check_mixed(step, ask, binary, raw)
+    assert.equal(0, helper.run_program { "sqlite3", folder .. "/app.db", [[
+      create table mixed (id integer primary key, few blob, many blob, words blob);
+      insert into mixed values (200, x'ff', x'ff', x'ff')]] }.status)
+    local rows <const> = { "(1, 'aGk=', 'aGk=', 'none')" }
+    for id = 2, 120 do rows[id] = ("(%d, null, 'aGk=', null)"):format(id) end
+    rows[#rows + 1] = ("(199, %s, %s, %s)"):format(raw, raw, raw)
+    ask(("create table mixed (id int primary key, few %s, many %s, words %s); insert into mixed values %s")
+      :format(binary, binary, binary, table.concat(rows, ", ")))
+    helper.remove(folder .. "/flow.myco")
+    local _, log <const> = workflow.succeed(folder,
+      ("{ 'sqlite', path = 'app.db', table = 'mixed' }, %s { %s, table = 'mixed' }"):format(PROGRAM, step))
+    assert.equal("1|4|1", ask "select length(few), length(many), length(words) from mixed where id = 200")
+    assert.matches("column few of table %S*mixed seems to hold both base64 and raw bytes, and receives raw bytes", log)
+    assert.matches("column many of table %S*mixed seems to hold both base64 and raw bytes, and receives base64", log)
+    assert.is_nil(log:find "column words")
+  end
+
+  it("cause a warning if a column has both encodings in SQLite", function()
+    check_mixed("'sqlite', path = 'copy.db'", function(sql)
+      return (helper.run_program { "sqlite3", folder .. "/copy.db", sql }.out:gsub("\n$", ""))
+    end, "blob", "x'ff'")
+  end)
+
   it("keep the encoding of a column in PostgreSQL", function()
     if postgres.why_not() then return pending(postgres.why_not()) end
     local server <close> = postgres.start()
-    check(("'postgres', url = %q"):format(server.url), function(sql) return server:ask(sql) end, "bytea",
-      "encode(%s, 'escape')")
+    local step <const> = ("'postgres', url = %q"):format(server.url)
+    local function ask(sql) return server:ask(sql) end
+    check(step, ask, "bytea", "encode(%s, 'escape')")
+    check_mixed(step, ask, "bytea", "'\\xff'")
   end)
 
   it("keep the encoding of a column in MySQL", function()
     if mysql.why_not() then return pending(mysql.why_not()) end
     local server <const> = mysql.start()
     finally(function() server:stop() end)
-    check(("'mysql', url = %q"):format(server.url), function(sql) return server:ask(sql) end, "blob", "%s")
+    local step <const> = ("'mysql', url = %q"):format(server.url)
+    local function ask(sql) return server:ask(sql) end
+    check(step, ask, "blob", "%s")
+    check_mixed(step, ask, "blob", "x'ff'")
   end)
 end)

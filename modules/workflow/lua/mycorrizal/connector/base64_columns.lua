@@ -22,15 +22,22 @@ local function arrived_encoded(step, destination, is_encoded)
   return false
 end
 
--- Returns the beginnings of some of a column's values. SQLite stores raw bytes as blobs, so those are left out.
-local function read_samples(handle, target, column)
+-- Returns the beginnings of a column's first values, or of those with the highest keys. SQLite stores raw bytes as
+-- blobs, so "?" stands for each of those.
+local function read_samples(handle, target, column, wants_last)
   local session <const>, engine <const> = handle.session, handle.driver.name
-  local quote <const> = handle.driver.shadows.quote_name
+  local quote <const>, order <const> = handle.driver.shadows.quote_name, {}
+  for _, other in ipairs(wants_last and target.columns or {}) do
+    order[#order + 1] = other.key and quote(session, other.name) .. " desc" or nil
+  end
   local name <const> = quote(session, column.name)
-  local rows <const>, message, code = session:query(
-    ("select v from (select substr(%s, 1, %d) as v from %s where length(%s) > 0 limit %d) s%s"):format(name,
-      SAMPLE_BYTES, target.sql or quote(session, target.table), name, SAMPLE_ROWS,
-      engine == "sqlite" and " where typeof(v) = 'text'" or ""))
+  local value_sql = ("substr(%s, 1, %d)"):format(name, SAMPLE_BYTES)
+  if engine == "sqlite" then
+    value_sql = ("case typeof(%s) when 'text' then %s else '?' end"):format(name, value_sql)
+  end
+  local rows <const>, message, code = session:query(("select %s from %s where length(%s) > 0%s limit %d"):format(
+    value_sql, target.sql or quote(session, target.table), name,
+    order[1] and " order by " .. table.concat(order, ", ") or "", SAMPLE_ROWS))
   if not rows then return nil, message, code end
   local samples <const> = {}
   for i, row in ipairs(rows) do
@@ -57,6 +64,22 @@ local function are_encoded(handle, column, samples, new_values)
   return IS_TEXT[column.kind] or table.concat(samples):find "[=+/]" ~= nil
 end
 
+-- The adapter's description lacks the primary key if its records are appended.
+local function read_last_samples(handle, adapter, column)
+  local target <const>, message, code = handle.driver.targets.find(handle.session, adapter.options.table)
+  if not target then return nil, message, code end
+  return read_samples(handle, target, column, true)
+end
+
+-- Returns whether some values are evidently base64, and others are not. Version 0.3.0 added raw bytes to such columns.
+local function are_mixed(values)
+  for _, value in ipairs(decode_all(values) and {} or values) do
+    local is_evident <const> = value:find "[=+/]" or #value >= 24 and value:find "%u" and value:find "%l"
+    if is_evident and decode_all { value } then return true end
+  end
+  return false
+end
+
 local function holds_base64(handle, adapter, column, batch)
   local label <const> = ("column %s of table %s"):format(column.name, adapter.target.table)
   local samples <const>, message, code = read_samples(handle, adapter.target, column)
@@ -66,12 +89,23 @@ local function holds_base64(handle, adapter, column, batch)
     return false
   end
   if not samples then return nil, message, code end
-  if not samples[1] or not decode_all(samples) then return false end
-  local is_encoded <const> = are_encoded(handle, column, samples, batch:column(column.name))
-  described_table.warn_once(adapter, is_encoded
-    and ("%s holds base64, so bytes are written to it as base64. To store raw bytes, convert the column, and declare "
-      .. 'its field as "bytes" in `schema`'):format(label)
-    or ("%s receives raw bytes. Its values look like base64: if they are encoded, convert them"):format(label))
+  local looks_encoded <const> = samples[1] ~= nil and decode_all(samples) ~= nil
+  local is_encoded <const> = looks_encoded and are_encoded(handle, column, samples, batch:column(column.name))
+  if looks_encoded and #samples == SAMPLE_ROWS then
+    local last_samples <const>, problem, err_code = read_last_samples(handle, adapter, column)
+    if not last_samples then return nil, problem, err_code end
+    table.move(last_samples, 1, #last_samples, #samples + 1, samples)
+  end
+  if are_mixed(samples) then
+    described_table.warn_once(adapter, ("%s seems to hold both base64 and raw bytes, and receives %s. Convert the "
+      .. 'base64 values, and declare its field as "bytes" in `schema`')
+      :format(label, is_encoded and "base64" or "raw bytes"))
+  elseif looks_encoded then
+    described_table.warn_once(adapter, is_encoded
+      and ("%s holds base64, so bytes are written to it as base64. To store raw bytes, convert the column, and declare "
+        .. 'its field as "bytes" in `schema`'):format(label)
+      or ("%s receives raw bytes. Its values look like base64: if they are encoded, convert them"):format(label))
+  end
   return is_encoded
 end
 

@@ -177,6 +177,12 @@ describe("the Parquet files of one destination", function()
     assert.equal("-; -", column("own", "b/*/*/*/*.parquet"))
   end)
 
+  it("have separate columns for directories whose names only resemble dates", function()
+    input '{"k":"4000-10","x":1}\n{"k":"2001-77","x":"a"}\n{"k":"2001-0123","x":true}\n'
+    once.succeed(folder, steps(nil, "{k}/part.parquet"))
+    assert.equal("bool True; string a; int64 1", column("x", "*/*.parquet"))
+  end)
+
   it("store the columns of a bounded number of directories, and read the others from their files", function()
     local series <const> = parquet_spool.series({ path = "{k}/x.parquet", template = true, schema_changes = "add" }, {})
     local batch <const>, encoders <const> = record.engine():rows { { x = 1 } }, {}

@@ -111,6 +111,11 @@ describe("a workflow's definition", function()
       ['{ "sqlite", path = "a.db", table = "t" }, { "sqlite", path = "b.sqlite", table = "t" }'] = false,
       ['{ "file", path = "a.log" }, { "file", path = "b.log.1" }'] = false,
       ['{ "file", path = "a.csv" }, { "file", path = "*.jsonl" }'] = false,
+      ['{ "file", path = "a.csv" }, { "file", path = "B.CSV" }'] = false,
+      ['{ "file", path = "a.csv.gz" }, { "file", path = "b.csv" }'] = false,
+      ['{ "file", path = "a.json" }, { "file", path = "b.jsonl" }'] = false,
+      ['{ "file", path = "a.log" }, { "file", path = "a.log.old" }'] = false,
+      ['{ "file", path = "a.log" }, { "file", path = "b.csv.gz" }'] = { "file file-2", "file stdout" },
     } do
       local plan <const> = read(('return { %s, { "stdout" } }'):format(steps))
       assert.same(expected, plan and ways(plan) or false, steps)

@@ -59,7 +59,13 @@ local function reads_from_previous_step(step, named_as_input)
   return not connector or connector.destination and not (connector.source and named_as_input[step.name])
 end
 
-local function file_extension(path) return type(path) == "string" and path:match "%.(%a%w*)$" end
+local FORMATS <const> = {
+  csv = "csv", tsv = "csv", json = "json", jsonl = "json", ndjson = "json", xlsx = "xlsx", parquet = "parquet",
+}
+
+local function named_format(path)
+  return type(path) == "string" and FORMATS[path:lower():gsub("%.gz$", ""):gsub("%.zst$", ""):match "%.(%a+)$"]
+end
 
 -- Returns whether a step has an option that only destinations have, or converts the source's file to another format.
 local function is_meant_as_destination(step, source)
@@ -67,8 +73,8 @@ local function is_meant_as_destination(step, source)
   for name in pairs(step.connector.destination.options or {}) do
     if step.given[name] ~= nil and not read_options[name] then return true end
   end
-  local from <const>, to <const> = file_extension(source.given.path), file_extension(step.given.path)
-  return read_options.format and from and to and from ~= to and not step.given.path:find "%*"
+  local from <const>, to <const> = named_format(source.given.path), named_format(step.given.path)
+  return read_options.format and to and from ~= to and not step.given.path:find "%*"
 end
 
 -- Reports a step with the same connector as the source before it: it may be meant as a source, yet get written to.

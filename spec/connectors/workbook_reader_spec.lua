@@ -60,6 +60,11 @@ describe("the workbook reader", function()
     assert.equal('{"column_1":"Ada","column_2":1}\n', (read "one-row"))
   end)
 
+  it("recognises the header that pandas writes for unnamed columns", function()
+    assert.equal('{"column_1":0,"0":5,"1":6}\n{"column_1":1,"0":7,"1":8}\n', (read "pandas"))
+    assert.matches('^{"column_1":0,"column_2":1,"column_3":2}', (read "counting"))
+  end)
+
   it("does not replace the header with a record that has notes in unnamed columns", function()
     for _, name in ipairs { "notes", "notes-title" } do
       assert.matches('^{"name":"Ada","city":"Bonn".*"name":"Bo".*"name":"Cy"', (read(name)))

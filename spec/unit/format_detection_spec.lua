@@ -187,6 +187,7 @@ describe("format detection", function()
     for text, count in pairs {
       [",0,1,2\n0,1.5,2,x\n1,2.5,3,y\n"] = 2, [",0\n0,7\n1,8\n"] = 2, [",0,1\na,1,2\nb,3,4\n"] = 2,
       [",0,1\n,5,6\n1,2,3\n"] = 3, [",0,2\n0,5,6\n"] = 2, ["0,1,2\n3,4,5\n"] = 2,
+      [",0\nsales,3\nlegal,1\n"] = 3,
     } do
       assert.equal(count, #read("a.csv", text), text)
     end

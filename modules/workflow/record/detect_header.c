@@ -76,7 +76,7 @@ static bool is_numeric_name(const struct rec_csv_row *row, const uint8_t *text, 
 }
 
 /* Returns whether a row is ",0,1,2" above a filled first column. That is how pandas writes a table
- * with an index and without column names. */
+ * with an index and without column names. ",0" is common in data, so its index must start at 0. */
 static bool is_index_header(struct header_search *search, uint32_t index)
 {
     const uint8_t *text = search->text.data;
@@ -85,9 +85,13 @@ static bool is_index_header(struct header_search *search, uint32_t index)
     for (uint32_t i = 1; i < row->count; i++)
         if (parse_small_number(text + row->fields[i].offset, row->fields[i].size) != (int)i - 1)
             return false;
-    for (uint32_t i = index + 1; i < search->sample->row_count; i++) {
+    bool needs_zero = row->count == 2;
+    for (uint32_t i = index + 1; i < search->sample->row_count; i++, needs_zero = false) {
         row = rec_sample_read_row(search, i);
         if (!row->count || !row->fields[0].size) return false;
+        if (needs_zero &&
+            parse_small_number(text + row->fields[0].offset, row->fields[0].size) != 0)
+            return false;
     }
     return true;
 }
@@ -136,8 +140,8 @@ bool rec_sample_is_data_row(struct header_search *search, uint32_t index)
 {
     const uint8_t *text = search->text.data;
     uint32_t columns = search->sample->rows[index].field_count, seen;
-    if (search->table->is_sheet) return is_spreadsheet_data_row(search, index);
     if (is_index_header(search, index)) return false;
+    if (search->table->is_sheet) return is_spreadsheet_data_row(search, index);
     for (uint32_t i = 0; i < columns; i++) {
         const struct rec_csv_row *row = rec_sample_read_row(search, index);
         if (!rec_is_number_or_date(text + row->fields[i].offset, row->fields[i].size)) continue;

@@ -18,7 +18,7 @@ local COVER_ROWS_MAX <const> = 10
 -- Returns a CSV field of the same type as the cell, for header detection. Text gets the prefix x, so 007 stays text.
 local function to_csv_field(value, kind)
   if kind == "date" or kind == "timestamp" or kind == "time" then return "2000-01-01" end
-  if kind == "literal" then return value:find "^%d%d%d%d$" and value or "0.5" end
+  if kind == "literal" then return value:find "^%d%d?%d?%d?$" and value or "0.5" end
   local text_start <const> = value and value:find "%S"
   if not text_start then return "" end
   local text = value:match(".*%S", text_start)

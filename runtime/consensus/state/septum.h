@@ -1,5 +1,5 @@
-/* The options of a septum. One table defines them for spec strings, Lua tables, the configuration
- * file and the `pulse septum` commands.
+/* The options of a septum. One table in septum_options.c defines them for spec strings, Lua tables,
+ * the configuration file and the `pulse septum` commands.
  *
  * The options of the first release have fixed positions in the SEPTUM command, in snapshots and in
  * manifests (myco__state_write_options()). All others are encoded as (number, value) pairs, only if
@@ -71,109 +71,6 @@ struct myco_septum_options {
     uint32_t compress_min_bytes;   /* Shorter values are not compressed. 0: 1 KiB. */
     bool has_collections;          /* Values may be collections (store/container.h). */
 };
-
-/* The septum options. The first column is the wire number, which never changes (0: encoded at a
- * fixed position). `initial` is the default. `fixed` is why it cannot be altered, or NULL. */
-#define MYCO_SEPTUM_OPTIONS(X)                                                                     \
-    X(0, kind, CHOICE, "cache", 0, 0, "cache,durable", NULL,                                       \
-        "the existing data was stored with the guarantees of the septum's current kind (cache or " \
-        "durable)",                                                                                \
-        "Kind of septum: a cache may lose entries; a durable septum retains every acknowledged "   \
-        "write")                                                                                   \
-    X(0, level, CHOICE, "auto", 0, 0, "auto,memory,replicated,disk,object", NULL,                  \
-        "the existing data was stored for the septum's current durability level",                  \
-        "Durability level that a write must reach before it is acknowledged. 'auto' means 'disk' " \
-        "for a durable septum and 'memory' for a cache")                                           \
-    X(0, hyphae, U64, "64", 1, MYCO_SHARDS_MAX, NULL, "shards,partitions",                         \
-        "existing keys would map to different shards",                                             \
-        "Number of shards (also named 'shards' or 'partitions')")                                  \
-    X(0, replicas, U64, "1", 0, MYCO_REPLICAS_MAX - 1, NULL, NULL, NULL,                           \
-        "Number of replicas in addition to the primary")                                           \
-    X(0, min_in_sync, U64, "1", 1, MYCO_REPLICAS_MAX, NULL, NULL, NULL,                            \
-        "Minimum number of in-sync copies, including the primary; with fewer, writes are "         \
-        "rejected")                                                                                \
-    X(0, ttl, DURATION, "0", 0, 0, NULL, "retain", NULL,                                           \
-        "Default TTL of entries (also named 'retain'); 0 means no expiry. A change applies only "  \
-        "to later writes")                                                                         \
-    X(1, idle, DURATION, "0", 0, MYCO_IDLE_MS_MAX, NULL, NULL, NULL,                               \
-        "Time after which an entry expires if it is neither read nor written, with a resolution "  \
-        "of one second; 0 means never")                                                            \
-    X(2, size, SIZE, "0", 0, 0, NULL, NULL, NULL,                                                  \
-        "Maximum total size of all entries in bytes, divided among the shards; 0 means no limit")  \
-    X(3, entries, U64, "0", 0, 0, NULL, "messages", NULL,                                          \
-        "Maximum total number of entries (also named 'messages'), divided among the shards; 0 "    \
-        "means no limit")                                                                          \
-    X(4, value_size, SIZE, "0", 0, MYCO_VALUE_SIZE_MAX, NULL, NULL, NULL,                          \
-        "Maximum size of a value; 0 uses the node option value_size_max")                          \
-    X(5, eviction, CHOICE, "auto", 0, 0, "auto,lfu,lru,none", NULL, NULL,                          \
-        "What a full cache does: 'lfu' or 'auto' evicts the least frequently used entries, 'lru' " \
-        "evicts the least recently used, and 'none' rejects writes. A full durable septum always " \
-        "rejects writes. A full stream drops its oldest messages with 'auto', and rejects new "    \
-        "ones with 'none'")                                                                        \
-    X(30, stream, CHOICE, "no", 0, 0, "no,yes", NULL,                                              \
-        "a key-value septum and a stream store their data in different formats",                   \
-        "Makes the septum a stream: entries are messages, shards are partitions, and the options " \
-        "'ttl', 'size' and 'entries' limit retention")                                             \
-    X(31, dedupe, DURATION, "0", 0, 0, NULL, NULL, NULL,                                           \
-        "Streams only: how long message IDs are remembered for deduplication; 0 means 2 minutes")  \
-    X(47, memory, SIZE, "0", 0, 0, NULL, NULL, NULL,                                               \
-        "Streams only: bytes of recent messages to keep on the nodes, in memory and on disk. "     \
-        "Older messages move to the object store and are read from there; 0 keeps all messages "   \
-        "on the nodes")                                                                            \
-    X(48, key, U64, "0", 0, 32, NULL, NULL,                                                        \
-        "with another partition key, related messages would be split between two partitions",      \
-        "Streams only: which dot-separated part of the subject (1 for the first) is the "          \
-        "partition key for messages that have no key; 0 uses the whole subject")                   \
-    X(50, keep, CHOICE, "newest", 0, 0, "newest,unread,interest,queue", NULL, NULL,                \
-        "Streams only: which messages to retain. 'newest' retains the newest messages within the " \
-        "limits ttl, size and entries. 'unread' retains each message until all readers have read " \
-        "it, and rejects new messages when the stream is full. 'interest' deletes each message "   \
-        "that no consumer group needs any more. 'queue' deletes each message when it is "          \
-        "acknowledged")                                                                            \
-    X(32, per_subject, U64, "0", 0, 0, NULL, NULL, NULL,                                           \
-        "Streams only: maximum number of messages with the same subject in a partition; 0 means "  \
-        "no limit")                                                                                \
-    X(33, subject_eviction, CHOICE, "auto", 0, 0, "auto,none", NULL, NULL,                         \
-        "Streams only: what happens at the limit per_subject. 'auto' deletes the subject's "       \
-        "oldest message, and 'none' rejects the new one")                                          \
-    X(34, rollup, CHOICE, "no", 0, 0, "no,yes", NULL, NULL,                                        \
-        "Streams only: allows a published message to replace all earlier messages of its subject " \
-        "or partition")                                                                            \
-    X(35, message_size, SIZE, "0", 0, MYCO_VALUE_SIZE_MAX, NULL, NULL, NULL,                       \
-        "Streams only: maximum size of a message's payload; 0 uses the node option "               \
-        "value_size_max")                                                                          \
-    X(36, marker_ttl, DURATION, "0", 0, 0, NULL, NULL, NULL,                                       \
-        "Streams only: when the last message of a subject expires, the stream appends a marker "   \
-        "with this TTL; 0 means no markers")                                                       \
-    X(37, first_offset, U64, "0", 0, UINT64_C(1) << 47, NULL, NULL,                                \
-        "existing messages would get other offsets",                                               \
-        "Streams only: offset of the first message of each partition; 0 means 1")                  \
-    X(39, bucket, CHOICE, "no", 0, 0, "no,yes", NULL,                                              \
-        "it determines who may access the stream's data",                                          \
-        "Streams only: the stream PREFIX_NAME stores the key-value bucket NAME. It also requires " \
-        "the permissions of the septum NAME, and no septum can have that name")                    \
-    X(25, read, CHOICE, "primary", 0, 0, "primary,local,near", NULL, NULL,                         \
-        "Where reads are served. 'primary' reads are linearizable. 'local' can read from a "       \
-        "replica on the calling node. 'near' can also read from that node's cache of recently "    \
-        "read values. Local and near reads can be stale by milliseconds, or by up to 5 s during "  \
-        "a network failure")                                                                       \
-    X(27, replica_reads, CHOICE, "yes", 0, 0, "yes,no", NULL, NULL,                                \
-        "Lets the in-sync replicas of a durable septum answer linearizable reads. If such a "      \
-        "replica fails, writes can pause for 200 ms longer")                                       \
-    X(26, near, SIZE, "0", 0, 0, NULL, NULL, NULL,                                                 \
-        "Maximum size in bytes of each node's local read cache, which read=near enables; 0 means " \
-        "16 MiB")                                                                                  \
-    X(20, spread, CHOICE, "none", 0, 0, MYCO_SPREAD_LABELS, NULL, NULL,                            \
-        "Node label, such as zone. Where possible, a shard's replicas are placed on nodes with "   \
-        "different values of this label")                                                          \
-    X(43, compression, CHOICE, "none", 0, 0, "none,zstd", NULL,                                    \
-        "existing values are stored with the current compression setting",                         \
-        "Compression of values in memory, on disk, in the object store and in transit")            \
-    X(44, compression_min, SIZE, "0", 0, MYCO_VALUE_SIZE_MAX, NULL, NULL, NULL,                    \
-        "Size in bytes below which values are not compressed; 0 means 1 KiB")                      \
-    X(45, types, CHOICE, "no", 0, 0, "no,yes", NULL,                                               \
-        "existing values are stored in the format of the current 'types' setting",                 \
-        "Allows values to be hashes, lists, sets and sorted sets")
 
 #define MYCO_STREAM_DEFAULTS "kind=durable stream=yes shards=1 size=1GiB"
 

@@ -8,19 +8,125 @@
 #include "consensus/state/septum.h"
 #include "platform/thread.h"
 
-/* The options as users write them. The rest of the code uses struct myco_septum_options. */
+/* The options as users write them. Only two differ from their form in `plain`. */
 struct option_spec {
-    unsigned kind, level, eviction, stream, read, spread, compression, keep, subject_eviction,
-        rollup, bucket, types, replica_reads; /* Indexes into each option's choices. */
-    uint32_t hyphae, replicas, min_in_sync, value_size, key, compression_min, message_size;
-    uint64_t ttl, idle, size, entries, dedupe, memory, near, per_subject, marker_ttl, first_offset;
+    struct myco_septum_options plain;
+    unsigned level;    /* An index into the option's choices. */
+    uint32_t replicas; /* Without the primary. */
 };
 
+/* X(number, name, field of struct option_spec, type, default, min, max, choices, aliases, fixed,
+ * description). The wire number never changes (0: encoded at a fixed position). `fixed` is why the
+ * option cannot be altered, or NULL. */
+#define SEPTUM_OPTIONS(X)                                                                          \
+    X(0, kind, plain.kind, CHOICE, "cache", 0, 0, "cache,durable", NULL,                           \
+        "the existing data was stored with the guarantees of the septum's current kind (cache or " \
+        "durable)",                                                                                \
+        "Kind of septum: a cache may lose entries; a durable septum retains every acknowledged "   \
+        "write")                                                                                   \
+    X(0, level, level, CHOICE, "auto", 0, 0, "auto,memory,replicated,disk,object", NULL,           \
+        "the existing data was stored for the septum's current durability level",                  \
+        "Durability level that a write must reach before it is acknowledged. 'auto' means 'disk' " \
+        "for a durable septum and 'memory' for a cache")                                           \
+    X(0, hyphae, plain.shard_count, U64, "64", 1, MYCO_SHARDS_MAX, NULL, "shards,partitions",      \
+        "existing keys would map to different shards",                                             \
+        "Number of shards (also named 'shards' or 'partitions')")                                  \
+    X(0, replicas, replicas, U64, "1", 0, MYCO_REPLICAS_MAX - 1, NULL, NULL, NULL,                 \
+        "Number of replicas in addition to the primary")                                           \
+    X(0, min_in_sync, plain.min_in_sync, U64, "1", 1, MYCO_REPLICAS_MAX, NULL, NULL, NULL,         \
+        "Minimum number of in-sync copies, including the primary; with fewer, writes are "         \
+        "rejected")                                                                                \
+    X(0, ttl, plain.ttl_ms, DURATION, "0", 0, 0, NULL, "retain", NULL,                             \
+        "Default TTL of entries (also named 'retain'); 0 means no expiry. A change applies only "  \
+        "to later writes")                                                                         \
+    X(1, idle, plain.idle_ms, DURATION, "0", 0, MYCO_IDLE_MS_MAX, NULL, NULL, NULL,                \
+        "Time after which an entry expires if it is neither read nor written, with a resolution "  \
+        "of one second; 0 means never")                                                            \
+    X(2, size, plain.size_max, SIZE, "0", 0, 0, NULL, NULL, NULL,                                  \
+        "Maximum total size of all entries in bytes, divided among the shards; 0 means no limit")  \
+    X(3, entries, plain.entries_max, U64, "0", 0, 0, NULL, "messages", NULL,                       \
+        "Maximum total number of entries (also named 'messages'), divided among the shards; 0 "    \
+        "means no limit")                                                                          \
+    X(4, value_size, plain.value_max, SIZE, "0", 0, MYCO_VALUE_SIZE_MAX, NULL, NULL, NULL,         \
+        "Maximum size of a value; 0 uses the node option value_size_max")                          \
+    X(5, eviction, plain.eviction, CHOICE, "auto", 0, 0, "auto,lfu,lru,none", NULL, NULL,          \
+        "What a full cache does: 'lfu' or 'auto' evicts the least frequently used entries, 'lru' " \
+        "evicts the least recently used, and 'none' rejects writes. A full durable septum always " \
+        "rejects writes. A full stream drops its oldest messages with 'auto', and rejects new "    \
+        "ones with 'none'")                                                                        \
+    X(30, stream, plain.stream, CHOICE, "no", 0, 0, "no,yes", NULL,                                \
+        "a key-value septum and a stream store their data in different formats",                   \
+        "Makes the septum a stream: entries are messages, shards are partitions, and the options " \
+        "'ttl', 'size' and 'entries' limit retention")                                             \
+    X(31, dedupe, plain.dedupe_ms, DURATION, "0", 0, 0, NULL, NULL, NULL,                          \
+        "Streams only: how long message IDs are remembered for deduplication; 0 means 2 minutes")  \
+    X(47, memory, plain.memory_max, SIZE, "0", 0, 0, NULL, NULL, NULL,                             \
+        "Streams only: bytes of recent messages to keep on the nodes, in memory and on disk. "     \
+        "Older messages move to the object store and are read from there; 0 keeps all messages "   \
+        "on the nodes")                                                                            \
+    X(48, key, plain.key_token, U64, "0", 0, 32, NULL, NULL,                                       \
+        "with another partition key, related messages would be split between two partitions",      \
+        "Streams only: which dot-separated part of the subject (1 for the first) is the "          \
+        "partition key for messages that have no key; 0 uses the whole subject")                   \
+    X(50, keep, plain.retention, CHOICE, "newest", 0, 0, "newest,unread,interest,queue", NULL,     \
+        NULL,                                                                                      \
+        "Streams only: which messages to retain. 'newest' retains the newest messages within the " \
+        "limits ttl, size and entries. 'unread' retains each message until all readers have read " \
+        "it, and rejects new messages when the stream is full. 'interest' deletes each message "   \
+        "that no consumer group needs any more. 'queue' deletes each message when it is "          \
+        "acknowledged")                                                                            \
+    X(32, per_subject, plain.per_subject_max, U64, "0", 0, 0, NULL, NULL, NULL,                    \
+        "Streams only: maximum number of messages with the same subject in a partition; 0 means "  \
+        "no limit")                                                                                \
+    X(33, subject_eviction, plain.reject_full_subject, CHOICE, "auto", 0, 0, "auto,none", NULL,    \
+        NULL,                                                                                      \
+        "Streams only: what happens at the limit per_subject. 'auto' deletes the subject's "       \
+        "oldest message, and 'none' rejects the new one")                                          \
+    X(34, rollup, plain.allows_rollup, CHOICE, "no", 0, 0, "no,yes", NULL, NULL,                   \
+        "Streams only: allows a published message to replace all earlier messages of its subject " \
+        "or partition")                                                                            \
+    X(35, message_size, plain.payload_size_max, SIZE, "0", 0, MYCO_VALUE_SIZE_MAX, NULL, NULL,     \
+        NULL,                                                                                      \
+        "Streams only: maximum size of a message's payload; 0 uses the node option "               \
+        "value_size_max")                                                                          \
+    X(36, marker_ttl, plain.marker_ttl_ms, DURATION, "0", 0, 0, NULL, NULL, NULL,                  \
+        "Streams only: when the last message of a subject expires, the stream appends a marker "   \
+        "with this TTL; 0 means no markers")                                                       \
+    X(37, first_offset, plain.first_offset, U64, "0", 0, UINT64_C(1) << 47, NULL, NULL,            \
+        "existing messages would get other offsets",                                               \
+        "Streams only: offset of the first message of each partition; 0 means 1")                  \
+    X(39, bucket, plain.is_kv_bucket, CHOICE, "no", 0, 0, "no,yes", NULL,                          \
+        "it determines who may access the stream's data",                                          \
+        "Streams only: the stream PREFIX_NAME stores the key-value bucket NAME. It also requires " \
+        "the permissions of the septum NAME, and no septum can have that name")                    \
+    X(25, read, plain.read_mode, CHOICE, "primary", 0, 0, "primary,local,near", NULL, NULL,        \
+        "Where reads are served. 'primary' reads are linearizable. 'local' can read from a "       \
+        "replica on the calling node. 'near' can also read from that node's cache of recently "    \
+        "read values. Local and near reads can be stale by milliseconds, or by up to 5 s during "  \
+        "a network failure")                                                                       \
+    X(27, replica_reads, plain.disables_replica_reads, CHOICE, "yes", 0, 0, "yes,no", NULL, NULL,  \
+        "Lets the in-sync replicas of a durable septum answer linearizable reads. If such a "      \
+        "replica fails, writes can pause for 200 ms longer")                                       \
+    X(26, near, plain.near_cache_bytes_max, SIZE, "0", 0, 0, NULL, NULL, NULL,                     \
+        "Maximum size in bytes of each node's local read cache, which read=near enables; 0 means " \
+        "16 MiB")                                                                                  \
+    X(20, spread, plain.spread_label_index, CHOICE, "none", 0, 0, MYCO_SPREAD_LABELS, NULL, NULL,  \
+        "Node label, such as zone. Where possible, a shard's replicas are placed on nodes with "   \
+        "different values of this label")                                                          \
+    X(43, compression, plain.is_compressed, CHOICE, "none", 0, 0, "none,zstd", NULL,               \
+        "existing values are stored with the current compression setting",                         \
+        "Compression of values in memory, on disk, in the object store and in transit")            \
+    X(44, compression_min, plain.compress_min_bytes, SIZE, "0", 0, MYCO_VALUE_SIZE_MAX, NULL,      \
+        NULL, NULL, "Size in bytes below which values are not compressed; 0 means 1 KiB")          \
+    X(45, types, plain.has_collections, CHOICE, "no", 0, 0, "no,yes", NULL,                        \
+        "existing values are stored in the format of the current 'types' setting",                 \
+        "Allows values to be hashes, lists, sets and sorted sets")
+
 static const struct myco_option option_table[] = {
-#define X(number, name, type, initial, min, max, choices, other, fixed, doc)                       \
-    {#name, MYCO_OPTION_##type, MYCO_OPTION_AT(struct option_spec, name), initial, doc, choices,   \
+#define X(number, name, field, type, initial, min, max, choices, other, fixed, doc)                \
+    {#name, MYCO_OPTION_##type, MYCO_OPTION_AT(struct option_spec, field), initial, doc, choices,  \
         NULL, NULL, min, max, .aliases = (other)},
-    MYCO_SEPTUM_OPTIONS(X)
+    SEPTUM_OPTIONS(X)
 #undef X
         {0}};
 
@@ -29,8 +135,8 @@ struct option_encoding {
     const char *immutable_reason;
 };
 static const struct option_encoding encodings[] = {
-#define X(number, name, type, initial, min, max, choices, other, fixed, doc) {number, fixed},
-    MYCO_SEPTUM_OPTIONS(X)
+#define X(number, name, field, type, initial, min, max, choices, other, fixed, doc) {number, fixed},
+    SEPTUM_OPTIONS(X)
 #undef X
 };
 #define OPTION_COUNT (sizeof encodings / sizeof *encodings)
@@ -62,62 +168,26 @@ const char *myco_septum_level_name(const struct myco_septum_options *options)
     return level_names[options->object_level ? LEVEL_OBJECT - 1 : (int)options->level];
 }
 
-/* The options with the same value in both forms: X(struct option_spec, struct myco_septum_options). */
-#define PLAIN_OPTIONS(X)                                                                           \
-    X(kind, kind)                                                                                  \
-    X(eviction, eviction)                                                                          \
-    X(spread, spread_label_index)                                                                  \
-    X(hyphae, shard_count)                                                                         \
-    X(min_in_sync, min_in_sync)                                                                    \
-    X(value_size, value_max)                                                                       \
-    X(ttl, ttl_ms)                                                                                 \
-    X(idle, idle_ms)                                                                               \
-    X(size, size_max)                                                                              \
-    X(entries, entries_max)                                                                        \
-    X(stream, stream)                                                                              \
-    X(dedupe, dedupe_ms)                                                                           \
-    X(memory, memory_max)                                                                          \
-    X(key, key_token)                                                                              \
-    X(keep, retention)                                                                             \
-    X(per_subject, per_subject_max)                                                                \
-    X(subject_eviction, reject_full_subject)                                                       \
-    X(rollup, allows_rollup)                                                                       \
-    X(bucket, is_kv_bucket)                                                                        \
-    X(message_size, payload_size_max)                                                              \
-    X(marker_ttl, marker_ttl_ms)                                                                   \
-    X(first_offset, first_offset)                                                                  \
-    X(read, read_mode)                                                                             \
-    X(near, near_cache_bytes_max)                                                                  \
-    X(compression, is_compressed)                                                                  \
-    X(compression_min, compress_min_bytes)                                                         \
-    X(types, has_collections)                                                                      \
-    X(replica_reads, disables_replica_reads)
-
 static struct option_spec to_option_spec(const struct myco_septum_options *options)
 {
-    struct option_spec spec = {.level = options->object_level ? LEVEL_OBJECT : options->level + 1,
+    return (struct option_spec){.plain = *options,
+        .level = options->object_level ? LEVEL_OBJECT : options->level + 1,
         .replicas = options->replica_count - 1};
-#define X(name, field) spec.name = options->field;
-    PLAIN_OPTIONS(X)
-#undef X
-    return spec;
 }
 
 static enum myco_durability_level durability_level_of(const struct option_spec *spec)
 {
     if (spec->level == LEVEL_OBJECT) return MYCO_LEVEL_DISK;
     if (spec->level != LEVEL_AUTO) return (enum myco_durability_level)(spec->level - 1);
-    return spec->kind == MYCO_SEPTUM_DURABLE ? MYCO_LEVEL_DISK : MYCO_LEVEL_MEMORY;
+    return spec->plain.kind == MYCO_SEPTUM_DURABLE ? MYCO_LEVEL_DISK : MYCO_LEVEL_MEMORY;
 }
 
 static void options_from_spec(struct myco_septum_options *options, const struct option_spec *spec)
 {
-    *options = (struct myco_septum_options){.level = durability_level_of(spec),
-        .object_level = spec->level == LEVEL_OBJECT,
-        .replica_count = spec->replicas + 1};
-#define X(name, field) options->field = spec->name;
-    PLAIN_OPTIONS(X)
-#undef X
+    *options = spec->plain;
+    options->level = durability_level_of(spec);
+    options->object_level = spec->level == LEVEL_OBJECT;
+    options->replica_count = spec->replicas + 1;
 }
 
 static uint64_t get_option_value(const struct option_spec *spec, size_t index)
@@ -125,18 +195,23 @@ static uint64_t get_option_value(const struct option_spec *spec, size_t index)
     const char *field = (const char *)spec + option_table[index].offset;
     uint32_t value32;
     uint64_t value64;
+    if (option_table[index].width == sizeof(bool)) return *(const bool *)field;
     if (option_table[index].width == sizeof value64)
         return memcpy(&value64, field, sizeof value64), value64;
     return memcpy(&value32, field, sizeof value32), value32;
 }
 
+/* Returns false if the value does not fit the option's field. */
 static bool set_option_value(struct option_spec *spec, size_t index, uint64_t value)
 {
     char *field = (char *)spec + option_table[index].offset;
-    uint32_t value32 = (uint32_t)value;
-    if (option_table[index].width == sizeof value) return memcpy(field, &value, sizeof value), true;
-    memcpy(field, &value32, sizeof value32);
-    return value32 == value;
+    if (option_table[index].width == sizeof(bool))
+        *(bool *)field = value;
+    else if (option_table[index].width == sizeof(uint32_t))
+        *(uint32_t *)field = (uint32_t)value;
+    else
+        *(uint64_t *)field = value;
+    return get_option_value(spec, index) == value;
 }
 
 int myco_septum_options_check(const struct myco_septum_options *options, struct myco_err *err)
@@ -225,7 +300,7 @@ int myco_septum_options_alter(
             get_option_value(&original, i) != get_option_value(&after, i))
             return myco_err(err, MYCO_EINVAL, "the option %s cannot be changed: %s; %s",
                 option_table[i].name, encodings[i].immutable_reason,
-                strcmp(option_table[i].name, "hyphae") == 0 && !original.stream
+                strcmp(option_table[i].name, "hyphae") == 0 && !options->stream
                     ? "use `pulse septum reshard`"
                     : "create another septum and copy the data");
     options_from_spec(&altered, &after);
@@ -277,7 +352,7 @@ static struct myco_septum_options merge_options(const struct myco_septum_options
 {
     struct myco_septum_options options;
     struct option_spec spec = to_option_spec(existing);
-    spec.stream = requested->stream;
+    spec.plain.stream = requested->stream;
     read_spec(&spec, spec_text, NULL); /* Cannot fail: the text was validated earlier. */
     options_from_spec(&options, &spec);
     return options;

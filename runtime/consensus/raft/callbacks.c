@@ -5,26 +5,10 @@
 
 #include "base/mem.h"
 
-/* Copies the pending commands for libraft, which requires all bodies in one allocation. */
-static struct raft_entry *build_batch_entries(struct myco_raft_log *log)
+void myco__raft_clear_pending_commands(struct myco_raft_log *log)
 {
-    struct raft_entry *entries = myco_alloc(log->batch_count * sizeof *entries);
-    uint8_t *batch_data = raft_malloc(log->batch_size + 1), *cursor = batch_data;
-    for (size_t i = 0; i < log->batch_count; i++) {
-        const struct myco__raft_entry *source = &log->pending_commands[i];
-        memcpy(cursor, source->body, source->body_size);
-        entries[i] = (struct raft_entry){.term = raft_current_term(&log->raft),
-            .type = RAFT_COMMAND,
-            .buf = {.base = cursor, .len = source->body_size},
-            .batch = batch_data};
-        cursor += source->body_size;
-    }
-    return entries;
-}
-
-static void clear_pending_commands(struct myco_raft_log *log)
-{
-    for (size_t i = 0; i < log->batch_count; i++) myco_free(log->pending_commands[i].body);
+    for (size_t i = 0; i < log->batch_count; i++)
+        myco_free((void *)log->pending_commands[i].body.data);
     log->batch_count = log->batch_size = 0;
 }
 
@@ -32,7 +16,10 @@ static void clear_pending_commands(struct myco_raft_log *log)
 static void submit_pending_commands(struct myco_raft_log *log)
 {
     if (log->batch_count == 0) return;
-    struct raft_entry *entries = build_batch_entries(log);
+    for (size_t i = 0; i < log->batch_count; i++)
+        log->pending_commands[i].term = raft_current_term(&log->raft);
+    struct raft_entry *entries =
+        myco__raft_batch_entries(log->pending_commands, log->batch_count, (struct raft_buffer){0});
     struct raft_event event = {
         .type = RAFT_SUBMIT, .submit = {.entries = entries, .n = (unsigned)log->batch_count}};
     void *block = entries[0].batch;
@@ -44,7 +31,7 @@ static void submit_pending_commands(struct myco_raft_log *log)
         MYCO_METRIC_ADD(log->env->metrics, RAFT_BATCHES, 1);
     }
     myco_free(entries);
-    clear_pending_commands(log);
+    myco__raft_clear_pending_commands(log);
     if (code != RAFT_NOTLEADER)
         myco__raft_fail_on_error(log, code, "cannot submit an entry to the consensus log");
     myco__raft_after_step(log);
@@ -148,7 +135,7 @@ static void dispatch_callbacks(void *data)
     if (log->failed == 0) report_leader_or_config_change(log);
     if (log->failed == 0 && log->tail.is_push_due) myco__tail_push_to_followers(log);
     if (log->failed != 0 && !log->failure_reported) {
-        clear_pending_commands(log);
+        myco__raft_clear_pending_commands(log);
         log->failure_reported = true;
         log->events.failed(log->failed, log->failure_text, log->events.data);
         return;

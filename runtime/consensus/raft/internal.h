@@ -369,7 +369,8 @@ struct myco_raft_log {
         struct raft_buffer bytes; /* The content of the snapshot file. */
     } install;
 
-    struct myco__raft_entry *pending_commands; /* Commands submitted in this loop iteration. */
+    /* The commands submitted in this loop iteration. Their bodies are owned. */
+    struct myco__raft_entry_view *pending_commands;
     size_t batch_count, batch_capacity, batch_size;
     uint64_t promotion_candidate_id; /* The server that is catching up to become a voter. */
     struct {
@@ -422,6 +423,11 @@ void myco__raft_send(
     struct myco_raft_log *log, uint64_t to, bool bulk, const struct myco__raft_message *msg);
 /* Appends one entry of any type to the leader's log. Takes ownership of `body`. */
 int myco__raft_submit_entry(struct myco_raft_log *log, uint8_t type, struct raft_buffer *body);
+/* Copies entries for libraft, which requires all bodies in one allocation, the batch. `config`
+ * replaces the body of a RAFT_CHANGE. The caller frees the returned array with myco_free(). */
+struct raft_entry *myco__raft_batch_entries(
+    const struct myco__raft_entry_view *views, size_t count, struct raft_buffer config);
+void myco__raft_stop_timers(struct myco_raft_log *log);
 uint64_t myco__raft_last_term(struct myco_raft_log *log);
 bool myco__raft_is_only_voter(const struct myco_raft_log *log);
 /* These use libraft's latest configuration, committed or not. An unknown ID gives NULL or false. */
@@ -445,6 +451,7 @@ uint64_t myco__raft_vote_latency_ms(const struct myco_raft_log *log);
 
 /* raft/callbacks.c */
 void myco__raft_schedule_callbacks(struct myco_raft_log *log);
+void myco__raft_clear_pending_commands(struct myco_raft_log *log);
 
 /* Following the Raft log from outside the Raft group (raft/tail.c). */
 int myco__tail_init(struct myco_raft_log *log, struct myco_err *err); /* Reads the file "tail". */
@@ -497,6 +504,9 @@ int myco__raft_apply_options(
 
 /* Implemented in raft/snapshot.c. */
 bool myco__raft_is_snapshot_damaged(const struct myco_raft_log *log);
+/* Appends a snapshot file with the owner's state to `out`, and sets `out->failed` on failure. */
+void myco__raft_snapshot_encode_state(struct myco_raft_log *log, uint64_t index, uint64_t term,
+    const struct myco__raft_config *config, struct myco_buf *out);
 void myco__raft_snapshot_if_due(struct myco_raft_log *log);
 void myco__raft_snapshot_send(struct myco_raft_log *log, uint64_t to, uint64_t index);
 /* Starts to install the snapshot in `update`, whose content is in log->install.bytes. */
@@ -525,6 +535,8 @@ void myco__raft_delete_segments(struct myco_raft_log *log, uint64_t max_index);
 void myco__raft_queue_delete(struct myco_raft_log *log, const char *path);
 void myco__raft_delete_next_file(
     struct myco_raft_log *log); /* Starts on the queue, if it is idle. */
+/* Closes `*file` if it is open, and sets it to NULL. */
+void myco__raft_close_file(struct myco_raft_log *log, struct myco_file **file);
 void myco__raft_close_log_files(struct myco_raft_log *log);
 void myco__raft_segment_path(
     const struct myco_raft_log *log, uint64_t sequence, char path[MYCO__RAFT_PATH_MAX]);

@@ -80,12 +80,7 @@ int myco_raft_log_open(const struct myco_raft_log_options *options,
 void myco_raft_log_close(struct myco_raft_log *log)
 {
     if (log == NULL) return;
-    if (log->is_raft_initialized) {
-        myco_timer_stop(&log->timer);
-        myco_timer_stop(&log->dead_leader.timer);
-        myco_timer_stop(&log->notice.timer);
-        myco_timer_stop(&log->store.retry_timer);
-    }
+    myco__raft_stop_timers(log);
     myco_defer_cancel(&log->dispatch_task);
     myco__tail_close(log);
     MYCO_LIST_EACH (link, &log->pending_ios) {
@@ -96,7 +91,7 @@ void myco_raft_log_close(struct myco_raft_log *log)
     if (log->is_raft_initialized) raft_close(&log->raft, NULL);
     myco__raft_install_free(log);
     myco__raft_cache_free(&log->cache);
-    for (size_t i = 0; i < log->batch_count; i++) myco_free(log->pending_commands[i].body);
+    myco__raft_clear_pending_commands(log);
     myco_free(log->pending_commands);
     myco_free(log);
 }
@@ -125,8 +120,7 @@ static void forget_initial_config(struct myco_raft_log *log)
     struct myco__raft_disk_state *store = &log->store;
     myco__raft_cache_reset(&log->cache, 1);
     store->next_index = 1;
-    if (store->segment != NULL) log->disk->ops->close(store->segment);
-    store->segment = NULL;
+    myco__raft_close_file(log, &store->segment);
     store->file_count = 0;
     store->offset = 0;
 }
@@ -182,7 +176,7 @@ int myco_raft_log_submit(struct myco_raft_log *log, struct myco_slice command)
     if (body == NULL) return MYCO_ENOMEM;
     if (command.size > 0) memcpy(body, command.data, command.size);
     MYCO_ARRAY_PUSH(log->pending_commands, log->batch_count, log->batch_capacity,
-        (struct myco__raft_entry){.body_size = (uint32_t)command.size, .body = body});
+        (struct myco__raft_entry_view){.type = RAFT_COMMAND, .body = {body, command.size}});
     log->batch_size += command.size;
     myco__raft_schedule_callbacks(log);
     return 0;

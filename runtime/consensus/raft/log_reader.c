@@ -13,7 +13,7 @@
 
 struct file_number_list {
     uint64_t *items;
-    size_t count, capacity;
+    size_t count;
 };
 struct log_loader {
     struct myco_raft_log *log;
@@ -21,11 +21,6 @@ struct log_loader {
     struct file_number_list segments, snapshots; /* Ascending, because the listing is sorted. */
     bool has_meta;
 };
-
-static void number_list_add(struct file_number_list *numbers, uint64_t value)
-{
-    MYCO_ARRAY_PUSH(numbers->items, numbers->count, numbers->capacity, value);
-}
 
 static int corruption_error(
     struct log_loader *loader, const char *path, uint64_t offset, const char *reason)
@@ -52,9 +47,10 @@ static void on_list(int status, const struct myco_disk_entry *entries, size_t co
         const char *name = entries[i].path + prefix_size;
         uint64_t number;
         if (strcmp(name, "meta") == 0) loader->has_meta = true;
-        if (parse_file_name(name, "log-", &number)) number_list_add(&loader->segments, number);
+        if (parse_file_name(name, "log-", &number))
+            MYCO_ARRAY_APPEND(loader->segments.items, loader->segments.count, number);
         if (parse_file_name(name, "snapshot-", &number))
-            number_list_add(&loader->snapshots, number);
+            MYCO_ARRAY_APPEND(loader->snapshots.items, loader->snapshots.count, number);
     }
 }
 
@@ -80,8 +76,7 @@ int myco__raft_read_file(struct myco_raft_log *log, const char *path, int flags,
 static int create_term_and_vote_file(struct log_loader *loader, const char *path)
 {
     struct myco_raft_log *log = loader->log;
-    if (log->store.meta != NULL) log->disk->ops->close(log->store.meta);
-    log->store.meta = NULL;
+    myco__raft_close_file(log, &log->store.meta);
     int status =
         log->disk->ops->open(log->disk, path, MYCO_DISK_CREATE, &log->store.meta, loader->err);
     if (status != 0) return status;

@@ -88,7 +88,7 @@ static int switch_segment(struct myco_raft_log *log, uint64_t sequence, uint64_t
     myco__raft_segment_path(log, sequence, path);
     int status = log->disk->ops->open(log->disk, path, MYCO_DISK_RESERVE, &file, err);
     if (status != 0) return status;
-    if (store->segment != NULL) log->disk->ops->close(store->segment);
+    myco__raft_close_file(log, &store->segment);
     store->segment = file;
     store->offset = size;
     myco__raft_register_segment(log, sequence, base);
@@ -335,11 +335,17 @@ void myco__raft_delete_segments(struct myco_raft_log *log, uint64_t max_index)
     MYCO_ARRAY_REMOVE(store->files, store->file_count, 0, drop_count);
 }
 
+void myco__raft_close_file(struct myco_raft_log *log, struct myco_file **file)
+{
+    if (*file != NULL) log->disk->ops->close(*file);
+    *file = NULL;
+}
+
 void myco__raft_close_log_files(struct myco_raft_log *log)
 {
     struct myco__raft_disk_state *store = &log->store;
-    if (store->segment != NULL) log->disk->ops->close(store->segment);
-    if (store->meta != NULL) log->disk->ops->close(store->meta);
+    myco__raft_close_file(log, &store->segment);
+    myco__raft_close_file(log, &store->meta);
     myco_free(store->files);
     myco_free(store->obsolete);
     *store = (struct myco__raft_disk_state){0};

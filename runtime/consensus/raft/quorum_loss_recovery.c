@@ -70,21 +70,16 @@ int myco_raft_log_recover(
     struct myco_raft_log *log, const struct myco_raft_log_recovery *recovery, struct myco_err *err)
 {
     uint64_t index = recovery->last_index + 1, term = recovery->term + RECOVERY_TERM_JUMP;
-    struct myco_buf saved_state = {0}, file = {0};
-    struct myco__raft_snapshot snapshot = {.index = index, .term = term};
+    struct myco__raft_config config = {
+        .index = index, .server_count = 1, .servers = {{log->self, MYCO_ROLE_VOTER}}};
+    struct myco_buf file = {0};
     char path[MYCO__RAFT_PATH_MAX];
-    snapshot.config = (struct myco__raft_config){.index = index, .server_count = 1};
-    snapshot.config.servers[0] =
-        (struct myco_raft_server){.id = log->self, .role = MYCO_ROLE_VOTER};
-    log->events.snapshot(&saved_state, log->events.data);
-    snapshot.state_bytes = myco_buf_unchecked_slice(&saved_state);
-    myco__raft_snapshot_write(&file, &snapshot);
-    int status = saved_state.failed || file.failed ? MYCO_ENOMEM : 0;
+    myco__raft_snapshot_encode_state(log, index, term, &config, &file);
+    int status = file.failed ? MYCO_ENOMEM : 0;
     if (status == 0) status = myco__raft_store_vote(log, term, 0);
     myco__raft_snapshot_path(log, index, path);
     if (status == 0)
         status = log->disk->ops->put_blocking(log->disk, path, myco_buf_as_slice(&file), 0);
-    myco_buf_free(&saved_state);
     myco_buf_free(&file);
     return status ? myco_err(err, status, "cannot write %s: %s", path, myco_strerror(status)) : 0;
 }

@@ -74,11 +74,10 @@ static void rewrite_segments(struct myco_raft_log *log)
         return;
     if (myco__raft_write_segment_sync(log, log->snapshot.index, true, NULL) == 0) {
         myco__raft_delete_segments(log, UINT64_MAX);
-    } else if (store->segment != NULL) {
+    } else {
         /* The new file may exist, and would hide later entries of the old one. Without an open
          * segment, the next append replaces that file. */
-        log->disk->ops->close(store->segment);
-        store->segment = NULL;
+        myco__raft_close_file(log, &store->segment);
     }
 }
 

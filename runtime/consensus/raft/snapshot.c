@@ -103,23 +103,26 @@ static bool is_snapshot_due(const struct myco_raft_log *log)
                MYCO__RAFT_SNAPSHOT_TRIGGER_BYTES;
 }
 
+void myco__raft_snapshot_encode_state(struct myco_raft_log *log, uint64_t index, uint64_t term,
+    const struct myco__raft_config *config, struct myco_buf *out)
+{
+    struct myco_buf state = {0};
+    log->events.snapshot(&state, log->events.data);
+    struct myco__raft_snapshot snapshot = {index, term, *config, myco_buf_unchecked_slice(&state)};
+    out->failed |= state.failed;
+    myco__raft_snapshot_write(out, &snapshot);
+    myco_buf_free(&state);
+}
+
 void myco__raft_snapshot_if_due(struct myco_raft_log *log)
 {
     const struct myco__raft_entry *last = myco__raft_cache_at(&log->cache, log->applied);
     if ((last == NULL && log->applied != log->snapshot.index) || !is_snapshot_due(log)) return;
-    struct myco_buf saved_state = {0};
-    log->events.snapshot(&saved_state, log->events.data);
-
     struct myco__raft_io *io = myco__raft_io_new(log, on_snapshot_written);
-    struct myco__raft_snapshot snapshot = {.index = log->applied,
-        .term = last != NULL ? last->term : log->snapshot.term,
-        .config = log->config,
-        .state_bytes = myco_buf_unchecked_slice(&saved_state)};
+    uint64_t term = last != NULL ? last->term : log->snapshot.term;
     io->index = log->applied;
     log->snapshot.in_progress = true;
-    myco__raft_snapshot_write(&io->bytes, &snapshot);
-    if (saved_state.failed) io->bytes.failed = true;
-    myco_buf_free(&saved_state);
+    myco__raft_snapshot_encode_state(log, log->applied, term, &log->config, &io->bytes);
     if (io->bytes.failed) {
         myco__raft_io_done(MYCO_ENOMEM, io);
         return;

@@ -95,13 +95,19 @@ bool myco__raft_is_voter(const struct myco_raft_log *log, uint64_t id)
 bool myco__raft_is_only_voter(const struct myco_raft_log *log)
 {
     const struct raft_configuration *configuration = &log->raft.configuration;
-    bool self_is_voter = false;
-    for (unsigned i = 0; i < configuration->n; i++) {
-        if (configuration->servers[i].role != RAFT_VOTER) continue;
-        if (configuration->servers[i].id != log->self) return false;
-        self_is_voter = true;
-    }
-    return self_is_voter;
+    for (unsigned i = 0; i < configuration->n; i++)
+        if (configuration->servers[i].role == RAFT_VOTER &&
+            configuration->servers[i].id != log->self)
+            return false;
+    return myco__raft_is_voter(log, log->self);
+}
+
+void myco__raft_stop_timers(struct myco_raft_log *log)
+{
+    myco_timer_stop(&log->timer);
+    myco_timer_stop(&log->dead_leader.timer);
+    myco_timer_stop(&log->notice.timer);
+    myco_timer_stop(&log->store.retry_timer);
 }
 
 void myco__raft_fail(struct myco_raft_log *log, int status, const char *format, ...)
@@ -113,10 +119,7 @@ void myco__raft_fail(struct myco_raft_log *log, int status, const char *format, 
     vsnprintf(log->failure_text, sizeof log->failure_text, format, args);
     va_end(args);
     log->is_leadership_established = false;
-    myco_timer_stop(&log->timer);
-    myco_timer_stop(&log->dead_leader.timer);
-    myco_timer_stop(&log->notice.timer);
-    myco_timer_stop(&log->store.retry_timer);
+    myco__raft_stop_timers(log);
     MYCO_ERROR(log->env->log, "consensus", "the consensus log has failed", "error=%s reason=\"%s\"",
         myco_errname(status), log->failure_text);
     myco__raft_schedule_callbacks(log);

@@ -204,9 +204,8 @@ static uint64_t term_at(const struct myco_raft_log *log, uint64_t index)
 /* Returns the time since the last known contact with the leader, direct or via the upstream. */
 static uint32_t leader_contact_age_ms(const struct myco_raft_log *log)
 {
-    uint64_t contact_ms = log->tail.leader_contact_ms, now_ms = myco__raft_now_ms(log);
-    if (log->leader_contact_ms > contact_ms) contact_ms = log->leader_contact_ms;
-    uint64_t age_ms = now_ms > contact_ms ? now_ms - contact_ms : 0;
+    uint64_t contact_ms = max_u64(log->tail.leader_contact_ms, log->leader_contact_ms);
+    uint64_t age_ms = saturating_sub(myco__raft_now_ms(log), contact_ms);
     return contact_ms == 0 || age_ms > UINT32_MAX ? UINT32_MAX : (uint32_t)age_ms;
 }
 
@@ -597,7 +596,7 @@ int myco__tail_init(struct myco_raft_log *log, struct myco_err *err)
 void myco__tail_close(struct myco_raft_log *log)
 {
     struct myco__log_tailing_state *tail = &log->tail;
-    if (tail->timer.env != NULL) myco_timer_stop(&tail->timer);
+    myco_timer_stop(&tail->timer);
     myco__raft_cache_free(&tail->cache);
     myco_buf_free(&tail->snapshot.bytes);
     myco_buf_free(&tail->outgoing.bytes);

@@ -70,21 +70,15 @@ static void fill_tail_header(struct myco_raft_log *log, struct myco__tail_messag
 static bool make_snapshot(struct myco_raft_log *log, uint64_t follower_index)
 {
     struct myco__log_tailing_state *tail = &log->tail;
-    struct myco_buf saved_state = {0};
     bool usable =
         tail->outgoing.bytes.size > 0 && tail->outgoing.index > follower_index &&
         (tail->outgoing.index == log->applied || entry_at(log, tail->outgoing.index + 1) != NULL);
     if (usable) return true;
     myco_buf_free(&tail->outgoing.bytes);
-    log->events.snapshot(&saved_state, log->events.data);
-    struct myco__raft_snapshot snapshot = {.index = log->applied,
-        .term = log->applied_term,
-        .config = *myco__tailed_raft_config(log),
-        .state_bytes = myco_buf_unchecked_slice(&saved_state)};
     tail->outgoing.index = log->applied;
-    if (!saved_state.failed) myco__raft_snapshot_write(&tail->outgoing.bytes, &snapshot);
-    if (saved_state.failed || tail->outgoing.bytes.failed) myco_buf_free(&tail->outgoing.bytes);
-    myco_buf_free(&saved_state);
+    myco__raft_snapshot_encode_state(
+        log, log->applied, log->applied_term, myco__tailed_raft_config(log), &tail->outgoing.bytes);
+    if (tail->outgoing.bytes.failed) myco_buf_free(&tail->outgoing.bytes);
     return tail->outgoing.bytes.size > 0;
 }
 

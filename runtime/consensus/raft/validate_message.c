@@ -48,23 +48,24 @@ static int pass_message_to_libraft(
     return raft_code;
 }
 
-/* Copies all bodies into one allocation, which libraft will own. The caller keeps `entries`. */
-static void copy_entry_bodies(const struct myco__raft_entry_view *entry_views, size_t count,
-    struct raft_buffer config, struct raft_entry *entries)
+struct raft_entry *myco__raft_batch_entries(
+    const struct myco__raft_entry_view *views, size_t count, struct raft_buffer config)
 {
+    struct raft_entry *entries = myco_alloc(count * sizeof *entries);
     size_t batch_size = config.len + 1;
-    for (size_t i = 0; i < count; i++) batch_size += entry_views[i].body.size;
+    for (size_t i = 0; i < count; i++) batch_size += views[i].body.size;
     uint8_t *batch = raft_malloc(batch_size), *cursor = batch;
     for (size_t i = 0; i < count; i++) {
-        struct myco_slice body = entry_views[i].body;
-        if (entry_views[i].type == RAFT_CHANGE) body = myco_bytes(config.base, config.len);
+        struct myco_slice body = views[i].body;
+        if (views[i].type == RAFT_CHANGE) body = myco_bytes(config.base, config.len);
         if (body.size > 0) memcpy(cursor, body.data, body.size);
-        entries[i] = (struct raft_entry){.term = entry_views[i].term,
-            .type = (enum raft_entry_type)entry_views[i].type,
+        entries[i] = (struct raft_entry){.term = views[i].term,
+            .type = (enum raft_entry_type)views[i].type,
             .buf = {.base = cursor, .len = body.size},
             .batch = batch};
         cursor += body.size;
     }
+    return entries;
 }
 
 /* Passes `count` entries from position `start` to libraft. Only the first may be a RAFT_CHANGE. */
@@ -83,8 +84,7 @@ static int step_append_part(struct myco_raft_log *log, const struct raft_sender 
     if (count > 0) {
         if (entry_views[0].type == RAFT_CHANGE)
             myco__raft_change_to_libraft(entry_views[0].body, &config);
-        entries = myco_alloc(count * sizeof *entries);
-        copy_entry_bodies(entry_views, count, config, entries);
+        entries = myco__raft_batch_entries(entry_views, count, config);
     }
     message.append_entries.entries = entries;
     int raft_status = pass_message_to_libraft(log, from, &message);

@@ -25,19 +25,13 @@ static int encode_meta(struct myco_buf *bytes, const struct myco__raft_meta *met
     return MYCO_FAULT("consensus.vote") ? MYCO_EIO : 0;
 }
 
+/* The file is closed after an error, because a file whose sync has failed rejects all writes. */
 static int open_meta_if_closed(struct myco_raft_log *log)
 {
     char path[MYCO__RAFT_PATH_MAX];
     if (log->store.meta != NULL) return 0;
     myco__raft_meta_path(log, path);
     return log->disk->ops->open(log->disk, path, 0, &log->store.meta, NULL);
-}
-
-/* Closes the file after an error, because a file whose sync has failed rejects all writes. */
-static void close_meta(struct myco_raft_log *log)
-{
-    if (log->store.meta != NULL) log->disk->ops->close(log->store.meta);
-    log->store.meta = NULL;
 }
 
 int myco__raft_store_vote(struct myco_raft_log *log, uint64_t term, uint64_t vote)
@@ -52,7 +46,7 @@ int myco__raft_store_vote(struct myco_raft_log *log, uint64_t term, uint64_t vot
     if (status == 0)
         log->store.saved = meta;
     else
-        close_meta(log);
+        myco__raft_close_file(log, &log->store.meta);
     return status;
 }
 
@@ -74,7 +68,7 @@ static void on_vote_written(struct myco_raft_log *log, int status, struct myco__
 {
     (void)io;
     if (!myco__raft_check_write(log, status, "write the Raft term and vote")) {
-        close_meta(log);
+        myco__raft_close_file(log, &log->store.meta);
         log->vote.awaits_retry = true;
         return;
     }

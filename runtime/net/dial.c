@@ -5,6 +5,7 @@
 #include "base/backoff.h"
 #include "base/descriptors.h"
 #include "base/err.h"
+#include "base/hash.h"
 #include "net/net_private.h"
 #include "platform/socket.h"
 #include "platform/uv_errno.h"
@@ -58,15 +59,6 @@ int myco__listen(struct myco_net *net, struct myco_addr *bound, struct myco_err 
     return 0;
 }
 
-/* Returns a random number below `bound` (splitmix64). It only needs to differ between nodes. */
-static uint64_t jitter_below(struct myco_net *net, uint64_t bound)
-{
-    uint64_t mixed = (net->jitter_state += 0x9e3779b97f4a7c15);
-    mixed = (mixed ^ (mixed >> 30)) * 0xbf58476d1ce4e5b9;
-    mixed = (mixed ^ (mixed >> 27)) * 0x94d049bb133111eb;
-    return (mixed ^ (mixed >> 31)) % bound;
-}
-
 static struct myco__peer *next_peer_to_dial(struct myco_net *net)
 {
     struct myco__peer *first = NULL;
@@ -77,6 +69,8 @@ static struct myco__peer *next_peer_to_dial(struct myco_net *net)
     return first;
 }
 
+static void on_dial_timer(uv_timer_t *timer);
+
 static void arm_dial_timer(struct myco_net *net)
 {
     struct myco__peer *first = next_peer_to_dial(net);
@@ -86,7 +80,7 @@ static void arm_dial_timer(struct myco_net *net)
     }
     uint64_t now_ms = uv_now(net->loop);
     uint64_t delay_ms = first->dial_at_ms > now_ms ? first->dial_at_ms - now_ms : 0;
-    uv_timer_start(&net->dial_timer, myco__on_dial_timer, delay_ms, 0);
+    uv_timer_start(&net->dial_timer, on_dial_timer, delay_ms, 0);
 }
 
 void myco__dial_soon(struct myco_net *net, struct myco__peer *peer)
@@ -99,7 +93,9 @@ void myco__dial_with_backoff(struct myco_net *net, struct myco__peer *peer)
 {
     const struct myco_net_options *options = &net->options;
     unsigned backoff_ms = peer->backoff_ms;
-    uint64_t delay_ms = backoff_ms == 0 ? 0 : backoff_ms - jitter_below(net, backoff_ms / 2 + 1);
+    /* The jitter only needs to differ between nodes. */
+    uint64_t jitter = myco_hash_mix(options->id ^ options->generation, ++net->backoff_count);
+    uint64_t delay_ms = backoff_ms - jitter % (backoff_ms / 2 + 1);
     peer->backoff_ms =
         myco_backoff_next(options->backoff_min_ms, options->backoff_max_ms, backoff_ms);
     peer->dial_at_ms = uv_now(net->loop) + delay_ms;
@@ -174,7 +170,7 @@ static void try_connect(struct myco_net *net, struct myco__peer *peer)
         dial_peer(net, peer);
 }
 
-void myco__on_dial_timer(uv_timer_t *timer)
+static void on_dial_timer(uv_timer_t *timer)
 {
     struct myco_net *net = timer->data;
     uint64_t now_ms = uv_now(net->loop);

@@ -236,8 +236,7 @@ void myco__flush_all(struct myco_net *net)
 {
     struct myco_list conns_to_flush;
     myco_list_init(&conns_to_flush);
-    for (struct myco_list *link; (link = myco_list_pop(&net->dirty)) != NULL;)
-        myco_list_append(&conns_to_flush, link);
+    myco_list_move_all(&conns_to_flush, &net->dirty);
     for (struct myco_list *link; (link = myco_list_pop(&conns_to_flush)) != NULL;)
         flush_conn(MYCO_CONTAINER(link, struct myco__conn, dirty_link));
     if (myco_list_empty(&net->dirty))

@@ -175,7 +175,6 @@ static void set_options(struct myco_net *net, const struct myco_net_options *req
     set_default(&options->tls_poll_interval_ms, 5000);
     myco_text_copy(net->name, sizeof net->name, requested->name != NULL ? requested->name : "");
     options->name = options->tls_dir = NULL;
-    net->jitter_state = requested->id ^ requested->generation;
 }
 
 static void init_handles(struct myco_net *net)

@@ -128,7 +128,7 @@ struct myco_net {
     struct myco_list conns, dirty;
     struct myco_list spare_send_buffers;
     unsigned free_batch_count, batches_in_use, incoming_count, up_count;
-    uint64_t last_session, jitter_state;
+    uint64_t last_session, backoff_count;
     uint64_t refusal_counts[MYCO_NET_REFUSED_COUNT], warned_ms[MYCO_NET_REFUSED_COUNT];
     struct {
         uint64_t logged_count, next_log_ms;
@@ -144,7 +144,6 @@ struct myco_net {
 int myco__listen(struct myco_net *net, struct myco_addr *bound, struct myco_err *err);
 void myco__dial_soon(struct myco_net *net, struct myco__peer *peer); /* Without backoff. */
 void myco__dial_with_backoff(struct myco_net *net, struct myco__peer *peer);
-void myco__on_dial_timer(uv_timer_t *timer);
 void myco__conn_dial(struct myco__conn *conn); /* Connects to conn->addr, and starts it. */
 
 /* conn.c: the lifecycle of a connection: reading, timeouts and closing. */

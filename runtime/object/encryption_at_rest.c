@@ -53,9 +53,8 @@ static struct encrypted_store *as_encrypted_store(struct myco_object_store *base
 
 bool myco_object_is_encrypted(struct myco_slice bytes, uint64_t *key_id)
 {
-    struct myco_reader reader = myco_reader((const uint8_t *)bytes.data + 8, bytes.size - 8);
     if (bytes.size < HEADER_SIZE || memcmp(bytes.data, magic, sizeof magic) != 0) return false;
-    *key_id = myco_read_u64(&reader);
+    *key_id = myco_load_le((const uint8_t *)bytes.data + 8, 8);
     return true;
 }
 
@@ -278,7 +277,7 @@ static void on_object_read(int status, const char *message, struct myco_buf *byt
         finish_get(request, status, message, NULL);
         return;
     }
-    if (bytes->size < HEADER_SIZE || !myco_object_is_encrypted(myco_buf_as_slice(bytes), &key_id)) {
+    if (!myco_object_is_encrypted(myco_buf_as_slice(bytes), &key_id)) {
         return_unencrypted(request, bytes);
         return;
     }
@@ -310,7 +309,7 @@ static void on_header_read(int status, const char *message, struct myco_buf *byt
         finish_get(request, status, message, NULL);
         return;
     }
-    if (bytes->size < HEADER_SIZE || !myco_object_is_encrypted(myco_buf_as_slice(bytes), &key_id)) {
+    if (!myco_object_is_encrypted(myco_buf_as_slice(bytes), &key_id)) {
         if (request->store->keys.allow_plaintext)
             inner->ops->get(
                 inner, request->key, request->offset, request->size, on_plaintext_read, request);
@@ -420,8 +419,7 @@ static void on_reencrypt_header(int status, const char *message, struct myco_buf
     struct reencrypt_request *request = data;
     const struct encrypted_store *store = request->store;
     uint64_t key_id = 0;
-    bool is_encrypted = !status && bytes->size >= HEADER_SIZE &&
-                        myco_object_is_encrypted(myco_buf_as_slice(bytes), &key_id);
+    bool is_encrypted = !status && myco_object_is_encrypted(myco_buf_as_slice(bytes), &key_id);
     if (status)
         on_reencrypted(status, message, request);
     else if (is_encrypted && key_id == store->key_ids[0])

@@ -228,8 +228,7 @@ void myco__snapshots_preserve_key(struct myco_shard *shard, struct myco_slice ke
     struct myco_table_item item;
     if (myco_list_empty(&shard->images) || !myco_table_find(shard->table, key, &item)) return;
     uint64_t walk_position = myco_table_walk_position(key);
-    MYCO_LIST_EACH (link, &shard->images) {
-        struct myco_shard_image *image = MYCO_CONTAINER(link, struct myco_shard_image, link);
+    MYCO_LIST_EACH_OF (struct myco_shard_image, image, &shard->images, link) {
         if (image->walk_done || walk_position < image->walk_cursor || !image_includes(image, &item))
             continue;
         if (image->held_size_max && image->held_size > image->held_size_max)
@@ -241,8 +240,7 @@ void myco__snapshots_preserve_key(struct myco_shard *shard, struct myco_slice ke
 
 void myco__snapshots_skip_key(struct myco_shard *shard, struct myco_slice key)
 {
-    MYCO_LIST_EACH (link, &shard->images) {
-        struct myco_shard_image *image = MYCO_CONTAINER(link, struct myco_shard_image, link);
+    MYCO_LIST_EACH_OF (struct myco_shard_image, image, &shard->images, link) {
         if (image->walk_done || myco_table_walk_position(key) < image->walk_cursor) continue;
         if (!image->imported_keys) image->imported_keys = myco_table_new(shard->options.domain);
         if (myco_table_put(image->imported_keys, key, myco_bytes(NULL, 0), 1, 0, NULL))

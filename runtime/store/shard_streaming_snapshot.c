@@ -543,8 +543,7 @@ void myco_feed_free(struct myco_snapshot_feed *feed)
 
 void myco__snapshot_feeds_on_evict(struct myco_shard *shard, struct myco_slice key)
 {
-    MYCO_LIST_EACH (link, &shard->feeds) {
-        struct myco_snapshot_feed *feed = MYCO_CONTAINER(link, struct myco_snapshot_feed, link);
+    MYCO_LIST_EACH_OF (struct myco_snapshot_feed, feed, &shard->feeds, link) {
         if (is_partly_written_key(feed, key)) set_partial_container(feed, NULL);
         if (is_key_scanned(feed, key)) key_set_add(feed, &feed->stale, key);
     }
@@ -559,21 +558,15 @@ void myco__snapshot_feeds_cancel(struct myco_shard *shard)
 uint64_t myco__snapshots_needed_offset(const struct myco_shard *shard)
 {
     uint64_t needed_offset = UINT64_MAX;
-    MYCO_LIST_EACH (link, &shard->feeds) {
-        const struct myco_snapshot_feed *feed =
-            MYCO_CONTAINER(link, struct myco_snapshot_feed, link);
+    MYCO_LIST_EACH_OF (const struct myco_snapshot_feed, feed, &shard->feeds, link)
         if (feed->is_for_journal && feed->offset < needed_offset) needed_offset = feed->offset;
-    }
     return needed_offset;
 }
 
 bool myco__snapshots_block_writes(const struct myco_shard *shard)
 {
-    MYCO_LIST_EACH (link, &shard->feeds) {
-        const struct myco_snapshot_feed *feed =
-            MYCO_CONTAINER(link, struct myco_snapshot_feed, link);
+    MYCO_LIST_EACH_OF (const struct myco_snapshot_feed, feed, &shard->feeds, link)
         if (feed->is_for_journal && myco_feed_backlog(feed) >= shard->options.backlog_size_max)
             return true;
-    }
     return false;
 }

@@ -223,8 +223,7 @@ static void free_cached_result(struct myco_subject_index *index, struct cached_f
 static void expire_cached_views(
     struct myco_subject_index *index, struct myco_list *views, uint64_t before_ms)
 {
-    MYCO_LIST_EACH (item, views) {
-        struct cached_filter_result *view = MYCO_CONTAINER(item, struct cached_filter_result, link);
+    MYCO_LIST_EACH_OF (struct cached_filter_result, view, views, link) {
         if (view->used_ms >= before_ms) return;
         free_cached_result(index, view);
     }
@@ -240,8 +239,7 @@ void myco_subject_index_expire_cache(struct myco_subject_index *index, uint64_t 
 static void evict_filter_results(struct myco_subject_index *index, struct myco_list *views)
 {
     uint64_t runs_max = CACHED_RANGES_MIN + (uint64_t)index->offsets.run_count * VIEW_RUNS_FACTOR;
-    MYCO_LIST_EACH (item, views) {
-        struct cached_filter_result *view = MYCO_CONTAINER(item, struct cached_filter_result, link);
+    MYCO_LIST_EACH_OF (struct cached_filter_result, view, views, link) {
         bool too_many = index->views.count >= CACHED_FILTER_RESULTS_MAX;
         if (!too_many && index->cached_range_count <= runs_max) return;
         if (too_many || !view->build) free_cached_result(index, view);

@@ -220,9 +220,7 @@ static bool exceeds_raft_group(const struct bootstrap_promise *list)
 static void send_message(struct myco_bootstrap *bootstrap, uint64_t to, uint8_t type,
     uint64_t nonce, const struct bootstrap_promise *list)
 {
-    struct myco_buf out = {0};
-    myco_buf_u8(&out, type);
-    myco_buf_u64(&out, nonce);
+    struct myco_buf out = myco_buf_message(type, nonce);
     if (list) write_id_list(&out, list);
     bootstrap->options.send(to, &out, bootstrap->options.data);
 }

@@ -37,8 +37,7 @@ static struct progress_record *touch_record(
     struct myco_progress *progress, uint64_t key, uint64_t lifetime_ms)
 {
     uint64_t now_ms = myco_now_ms(progress->env);
-    struct progress_record *record = myco_map_get(&progress->records, key);
-    if (!record) myco_map_put(&progress->records, key, record = myco_alloc(sizeof *record));
+    struct progress_record *record = myco_map_ensure(&progress->records, key, sizeof *record);
     if (now_ms >= record->expires_ms) *record = (struct progress_record){.since_ms = now_ms};
     record->last_ms = now_ms;
     record->expires_ms = now_ms + lifetime_ms;
@@ -99,12 +98,10 @@ const struct myco_control_loop_stall *myco_progress_get_stall(
 
 void myco_progress_free_expired(struct myco_progress *progress)
 {
-    uint64_t now_ms = myco_now_ms(progress->env), key;
-    uint32_t cursor = 0;
-    const struct progress_record *record;
+    uint64_t now_ms = myco_now_ms(progress->env);
     if (now_ms < progress->sweep_at_ms) return;
     progress->sweep_at_ms = now_ms + EXPIRED_RECORD_SWEEP_INTERVAL_MS;
-    while ((record = myco_map_next(&progress->records, &cursor, &key)))
+    MYCO_MAP_EACH_PAIR (const struct progress_record, record, key, &progress->records)
         if (now_ms >= record->expires_ms) myco_free(myco_map_del(&progress->records, key));
 }
 

@@ -6,6 +6,7 @@
 
 #include "base/hash.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "consensus/leader/bootstrap_expected_nodes.h"
 #include "consensus/leader/shard_load.h"
 
@@ -23,12 +24,12 @@ struct myco_controller *myco_controller_new(const struct myco_controller_options
 {
     struct myco_controller *controller = myco_alloc(sizeof *controller);
     controller->options = *options;
-    if (!controller->options.unresponsive_timeout_ms)
-        controller->options.unresponsive_timeout_ms = 3000;
-    if (!controller->options.dead_server_ms) controller->options.dead_server_ms = 30000;
-    if (!controller->options.dead_voter_ms) controller->options.dead_voter_ms = 5000;
-    if (!controller->options.voters_stable_ms) controller->options.voters_stable_ms = 5000;
-    if (!controller->options.departed_members_max) controller->options.departed_members_max = 64;
+    controller->options.unresponsive_timeout_ms =
+        or_default(options->unresponsive_timeout_ms, 3000);
+    controller->options.dead_server_ms = or_default(options->dead_server_ms, 30000);
+    controller->options.dead_voter_ms = or_default(options->dead_voter_ms, 5000);
+    controller->options.voters_stable_ms = or_default(options->voters_stable_ms, 5000);
+    controller->options.departed_members_max = or_default(options->departed_members_max, 64);
     myco_timer_init(&controller->timer, options->env, run_round, controller);
     myco_timer_init(&controller->lease_timer, options->env, on_lease_expired, controller);
     myco_timer_start_aligned(&controller->timer, CONTROL_LOOP_INTERVAL_MS);
@@ -160,8 +161,8 @@ bool myco__controller_is_alive(const struct myco_controller *controller, uint64_
 static void mark_role_holder(struct myco_controller *controller, uint64_t node, uint64_t now)
 {
     if (!node) return;
-    struct myco_controller_role_holder *holder = myco_map_get(&controller->role_holders, node);
-    if (!holder) myco_map_put(&controller->role_holders, node, holder = myco_alloc(sizeof *holder));
+    struct myco_controller_role_holder *holder =
+        myco_map_ensure(&controller->role_holders, node, sizeof *holder);
     if (!holder->since_ns) holder->since_ns = now;
     holder->holds_role = true;
 }
@@ -308,10 +309,9 @@ static void on_lease_expired(void *data)
 static void start_lease_timer(struct myco_controller *controller)
 {
     const struct myco_controller_options *options = &controller->options;
-    uint64_t now_ns = myco_now_ns(options->env), first_ns = UINT64_MAX, id;
-    uint32_t cursor = 0;
-    const struct myco_controller_role_holder *holder;
-    while ((holder = myco_map_next(&controller->role_holders, &cursor, &id))) {
+    uint64_t now_ns = myco_now_ns(options->env), first_ns = UINT64_MAX;
+    MYCO_MAP_EACH_PAIR (
+        const struct myco_controller_role_holder, holder, id, &controller->role_holders) {
         const struct myco_member *member = myco_swim_get(options->swim, id);
         if (!holder->holds_role || !member || member->state < MYCO_MEMBER_DEAD) continue;
         uint64_t expiry_ns = myco_lease_expiry_ns(options->lease, id);

@@ -8,12 +8,10 @@ static struct myco_controller_role_counts *get_role_counts(
     struct myco_controller *controller, uint64_t node, uint64_t generation)
 {
     uint64_t key = myco_hash_mix(node, generation);
-    struct myco_controller_role_counts *holdings = myco_map_get(&controller->role_counts, key);
-    if (holdings) return holdings;
-    holdings = myco_alloc(sizeof *holdings);
+    struct myco_controller_role_counts *holdings =
+        myco_map_ensure(&controller->role_counts, key, sizeof *holdings);
     holdings->node = node;
     holdings->generation = generation;
-    myco_map_put(&controller->role_counts, key, holdings);
     return holdings;
 }
 

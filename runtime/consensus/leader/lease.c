@@ -46,20 +46,18 @@ static void send_lease_message(struct myco_lease *lease, uint64_t to, struct myc
     }
 }
 
-static void encode_lease_message(
-    struct myco_buf *out, uint8_t type, uint64_t a, uint64_t b, uint64_t c)
+static struct myco_buf lease_message(uint8_t type, uint64_t a, uint64_t b, uint64_t c)
 {
-    myco_buf_u8(out, type);
-    myco_buf_u64(out, a);
-    myco_buf_u64(out, b);
-    myco_buf_u64(out, c);
+    struct myco_buf out = myco_buf_message(type, a);
+    myco_buf_u64(&out, b);
+    myco_buf_u64(&out, c);
+    return out;
 }
 
 void myco__lease_send(
     struct myco_lease *lease, uint64_t to, uint8_t type, uint64_t a, uint64_t b, uint64_t c)
 {
-    struct myco_buf out = {0};
-    encode_lease_message(&out, type, a, b, c);
+    struct myco_buf out = lease_message(type, a, b, c);
     send_lease_message(lease, to, &out);
 }
 
@@ -87,9 +85,8 @@ static void reply_to_quorum_check(
     uint64_t full_ns = min_u64(lease->lease_ns, SHORTENABLE_LEASE_MAX_NS);
     uint64_t shortened_by_ns = own_ms && own_ns < full_ns ? full_ns - own_ns : 0;
     lease->leader_lease_start_ns = max_u64(lease->leader_lease_start_ns, now_ns - shortened_by_ns);
-    struct myco_buf out = {0};
-    encode_lease_message(
-        &out, ROUND_OK, term, round, (now_ns - lease->other_term_replied_ns) / 1000000);
+    struct myco_buf out =
+        lease_message(ROUND_OK, term, round, (now_ns - lease->other_term_replied_ns) / 1000000);
     if (own_ms) {
         myco_buf_u64(&out, lease->former_leader);
         myco_buf_u64(&out, (now_ns - lease->former_lease_start_ns) / 1000000);

@@ -163,12 +163,11 @@ bool myco__grants_denies_renewal(const struct myco_lease *lease, uint64_t node)
 /* Deletes what no longer affects any decision, so that departed nodes leave nothing behind. */
 static void drop_expired_records(struct myco_lease *lease)
 {
-    uint64_t now_ns = myco_now_ns(lease->env), node;
-    const struct lease_grant_record *granted;
-    for (uint32_t cursor = 0; (granted = myco_map_next(&lease->grants, &cursor, &node));)
+    uint64_t now_ns = myco_now_ns(lease->env);
+    MYCO_MAP_EACH_PAIR (const struct lease_grant_record, granted, node, &lease->grants)
         if (granted->expiry_ns + EXPIRED_GRANT_RETENTION_NS < now_ns)
             myco_free(myco_map_del(&lease->grants, node));
-    for (uint32_t cursor = 0; myco_map_next_u64(&lease->denied_until_ns, &cursor, &node);)
+    MYCO_MAP_EACH_KEY (node, &lease->denied_until_ns)
         if (!myco__grants_denies_renewal(lease, node))
             myco_map_del_u64(&lease->denied_until_ns, node);
 }

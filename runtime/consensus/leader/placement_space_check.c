@@ -150,8 +150,7 @@ static bool next_shard_with_size(
 
 static void assign_space(struct myco_space_ledger *ledger, uint64_t node, struct myco_space size)
 {
-    struct myco_space *sum = myco_map_get(&ledger->assigned_space, node);
-    if (!sum) myco_map_put(&ledger->assigned_space, node, sum = myco_alloc(sizeof *sum));
+    struct myco_space *sum = myco_map_ensure(&ledger->assigned_space, node, sizeof *sum);
     sum->memory += size.memory;
     sum->disk += size.disk;
 }

@@ -91,10 +91,8 @@ static void add_septum(struct myco_controller *controller, const struct myco_sep
             myco__controller_is_present(controller, record->set.primary))
             load->all_shards_measured = false;
         for (uint8_t i = 0; i < record->target_count; i++) {
-            struct member_load *totals = myco_map_get(&load->members, record->target_nodes[i]);
-            if (!totals)
-                myco_map_put(
-                    &load->members, record->target_nodes[i], totals = myco_alloc(sizeof *totals));
+            struct member_load *totals =
+                myco_map_ensure(&load->members, record->target_nodes[i], sizeof *totals);
             totals->bytes += shard.bytes;
             totals->replicas++;
             if (i > 0) continue;

@@ -19,9 +19,8 @@ static int claim_store(struct myco__apply_context *apply, uint64_t incarnation)
     state->incarnation = incarnation;
     state->store = (struct myco_store_ownership_record){
         .bound_incarnation = incarnation, .claimed_incarnation = incarnation};
-    const struct myco_election_record *writer_election = myco_state_election(state, "mycel");
-    if (!writer_election || !writer_election->holder) return 0;
-    struct myco_election_record *election = myco__state_ensure_election(state, "mycel");
+    struct myco_election_record *election = myco_state_election(state, "mycel");
+    if (!election || !election->holder) return 0;
     election->epoch = myco__state_allocate_epoch(state);
     myco__notify_election(state, election);
     return 0;

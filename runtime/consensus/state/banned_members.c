@@ -1,7 +1,5 @@
 /* Members that an operator has removed permanently. Their IDs are retained, and their JOIN is
  * rejected, so that a node with an old data directory cannot return by accident. */
-#include <string.h>
-
 #include "consensus/state/internal.h"
 
 #include "base/array.h"

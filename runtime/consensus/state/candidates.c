@@ -1,10 +1,7 @@
 /* The options of election candidates: a priority and labels. They are stored, sorted by node ID,
  * only for candidates that set any with CAMPAIGN_WITH, and are removed with the candidacy. */
-#include <string.h>
-
 #include "base/array.h"
 #include "base/assert.h"
-#include "base/mem.h"
 #include "consensus/state/internal.h"
 
 static uint32_t candidacy_index(const struct myco_election_record *election, uint64_t node)

@@ -1,6 +1,5 @@
 /* Encodes and applies the commands of elections. */
 #include "base/array.h"
-#include "base/mem.h"
 #include "consensus/state/internal.h"
 
 void myco_command_write_election_name(struct myco_buf *out, const char *name)
@@ -129,9 +128,9 @@ int myco__apply_transfer_request(struct myco__apply_context *apply)
     char name[MYCO_STATE_NAME_MAX + 1];
     myco_read_str(&apply->in, name, sizeof name);
     uint64_t node = myco_read_u64(&apply->in);
-    if (apply->in.failed || !myco_state_election(apply->state, name))
+    struct myco_election_record *election = myco_state_election(apply->state, name);
+    if (apply->in.failed || !election)
         return myco__reject(apply, MYCO_ENOTFOUND, "no such election");
-    struct myco_election_record *election = myco__state_ensure_election(apply->state, name);
     election->transfer_to = node == election->holder ? 0 : node;
     myco__notify_election(apply->state, election);
     return 0;
@@ -142,9 +141,9 @@ int myco__apply_election_release(struct myco__apply_context *apply)
     char name[MYCO_STATE_NAME_MAX + 1];
     myco_read_str(&apply->in, name, sizeof name);
     uint64_t epoch = myco_read_u64(&apply->in);
-    if (apply->in.failed || !myco_state_election(apply->state, name))
+    struct myco_election_record *election = myco_state_election(apply->state, name);
+    if (apply->in.failed || !election)
         return myco__reject(apply, MYCO_ENOTFOUND, "no such election");
-    struct myco_election_record *election = myco__state_ensure_election(apply->state, name);
     if (election->holder != apply->head.node || election->epoch != epoch)
         return myco__reject(apply, MYCO_ECONFLICT, "the node is not the leader of this election");
     election->holder = election->holder_generation = 0;

@@ -5,8 +5,6 @@
  *     1 a    2 b    3 c    4 = 2 (c failed)    further rollbacks: 5 = 1, then 6 = built-in
  *
  * The commands POLICY and ROLLBACK are from older releases. ROLLBACK removes the newest version. */
-#include <string.h>
-
 #include "base/array.h"
 #include "base/mem.h"
 #include "base/parse_units.h"

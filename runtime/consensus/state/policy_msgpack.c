@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/slice.h"
+
 static int write_to_buf(void *data, const char *bytes, size_t size)
 {
     struct myco_buf *out = data;
@@ -97,7 +99,7 @@ static bool has_label(const char *labels, struct myco_slice wanted)
 {
     struct myco_slice name, value;
     while (next_label(&labels, &name, &value))
-        if (name.size == wanted.size && memcmp(name.data, wanted.data, name.size) == 0) return true;
+        if (myco__bytes_equal(name, wanted)) return true;
     return false;
 }
 
@@ -166,8 +168,8 @@ const msgpack_object *myco_doc_get(const msgpack_object *map, const char *key)
 
 bool myco_doc_equals_str(const msgpack_object *object, const char *text)
 {
-    return object && object->type == MSGPACK_OBJECT_STR && object->via.str.size == strlen(text) &&
-           memcmp(object->via.str.ptr, text, object->via.str.size) == 0;
+    return object && object->type == MSGPACK_OBJECT_STR &&
+           myco__bytes_equal(myco_bytes(object->via.str.ptr, object->via.str.size), myco_str(text));
 }
 
 bool myco_doc_to_id(const msgpack_object *object, uint64_t *id)

@@ -120,8 +120,7 @@ static uint32_t election_index(const struct myco_state *state, const char *name,
     return low;
 }
 
-const struct myco_election_record *myco_state_election(
-    const struct myco_state *state, const char *name)
+struct myco_election_record *myco_state_election(const struct myco_state *state, const char *name)
 {
     bool found;
     uint32_t index = election_index(state, name, &found);

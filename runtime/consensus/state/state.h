@@ -369,8 +369,7 @@ void myco__replica_sets_on_leave(struct myco_state *state, uint64_t node);
 const char *myco_member_labels(const struct myco_member_record *member); /* "" if it has none. */
 /* Returns a member's record, including that of one that has left but is not forgotten yet. */
 const struct myco_member_record *myco_state_member(const struct myco_state *state, uint64_t id);
-const struct myco_election_record *myco_state_election(
-    const struct myco_state *state, const char *name);
+struct myco_election_record *myco_state_election(const struct myco_state *state, const char *name);
 struct myco_septum_record *myco_state_septum(const struct myco_state *state, uint64_t id);
 /* Returns whether this node's log shows that the septum was deleted. IDs are never reused. */
 bool myco_state_septum_is_deleted(const struct myco_state *state, uint64_t id);

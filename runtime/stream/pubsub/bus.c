@@ -215,10 +215,8 @@ void myco_bus_change_owner(struct myco_bus *bus, uint64_t self, void *data)
     bus->policy_version++;
     bus->cost_version++;
     myco__dedup_drop_confirms(bus);
-    MYCO_LIST_EACH (link, &bus->subs) {
-        struct myco_bus_sub *sub = MYCO_CONTAINER(link, struct myco_bus_sub, link);
+    MYCO_LIST_EACH_OF (struct myco_bus_sub, sub, &bus->subs, link)
         if (sub->interest) move_node_subscription(bus, sub, self);
-    }
     bus->self = self;
 }
 

@@ -30,8 +30,7 @@ static void check_peer(const struct myco_bus *bus, const struct myco__peer *peer
 static void check_interest(const struct myco__interest *interest)
 {
     size_t sub_count = 0, lossless = 0, blocked = 0;
-    MYCO_LIST_EACH (item, &interest->subscriptions) {
-        const struct myco_bus_sub *sub = MYCO_CONTAINER(item, struct myco_bus_sub, member);
+    MYCO_LIST_EACH_OF (const struct myco_bus_sub, sub, &interest->subscriptions, member) {
         MYCO_ASSERT(sub->interest == interest);
         MYCO_ASSERT(sub->reference_count > 0 && !sub->closed);
         MYCO_ASSERT_IF(!sub->waiting_count, !sub->waiting_bytes);
@@ -54,8 +53,7 @@ void myco_bus_check_invariants(const struct myco_bus *bus)
         return;
     MYCO_MAP_EACH (const struct myco__peer, peer, &bus->peers) check_peer(bus, peer);
     uint64_t last_serial = 0;
-    MYCO_LIST_EACH (item, &bus->interests) {
-        const struct myco__interest *interest = MYCO_CONTAINER(item, struct myco__interest, link);
+    MYCO_LIST_EACH_OF (const struct myco__interest, interest, &bus->interests, link) {
         MYCO_ASSERT(interest->change_serial > last_serial);
         last_serial = interest->change_serial;
         check_interest(interest);

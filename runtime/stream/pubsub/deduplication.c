@@ -159,10 +159,8 @@ void myco__dedup_receive_confirm(struct myco_bus *bus, uint64_t from, struct myc
         MYCO_METRIC_ADD(bus->env->metrics, FRAMES_REFUSED, 1);
         return;
     }
-    MYCO_LIST_EACH (item, &bus->pending_confirms) {
-        struct pending_confirm *confirm = MYCO_CONTAINER(item, struct pending_confirm, link);
+    MYCO_LIST_EACH_OF (struct pending_confirm, confirm, &bus->pending_confirms, link)
         if (confirm->id_hash == id) record_node_confirmation(bus, confirm, from, 0);
-    }
 }
 
 void myco__dedup_on_peer_down(struct myco_bus *bus, uint64_t node)

@@ -78,8 +78,7 @@ static void remove_seen_fence(struct myco_bus *bus, struct seen_fence *seen)
 static bool evict_seen_fence_if_full(struct myco_bus *bus, bool from_cluster)
 {
     if (bus->fences_lru_counts[from_cluster] < MYCO__SEEN_FENCE_NAMES_MAX) return true;
-    MYCO_LIST_EACH (link, &bus->fences_lru[from_cluster]) {
-        struct seen_fence *seen = MYCO_CONTAINER(link, struct seen_fence, link);
+    MYCO_LIST_EACH_OF (struct seen_fence, seen, &bus->fences_lru[from_cluster], link) {
         struct myco_fence fence = {seen->text, seen->epoch};
         bool ahead = false;
         if (from_cluster && bus->events.is_cluster_fence(&fence, &ahead, bus->events.data) && ahead)

@@ -93,12 +93,10 @@ void myco__credit_use(struct myco_bus *bus, struct myco__interest *interest, siz
 static void report_gaps(void *data)
 {
     struct myco_bus *bus = data;
-    MYCO_LIST_EACH (link, &bus->interests_with_missed_messages) {
-        struct myco__flow_credit *credit =
-            MYCO_CONTAINER(link, struct myco__flow_credit, missed_link);
+    MYCO_LIST_EACH_OF (
+        struct myco__flow_credit, credit, &bus->interests_with_missed_messages, missed_link)
         if (has_credit(credit, 0))
             request_ack(bus, MYCO_CONTAINER(credit, struct myco__interest, credit));
-    }
     if (!myco_list_empty(&bus->interests_with_missed_messages))
         myco_timer_start(&bus->missed_timer, MISSED_MESSAGES_REPORT_DELAY_MS, 0);
 }
@@ -150,8 +148,7 @@ static void send_credit(struct myco_bus *bus, uint64_t to, const struct myco__cr
 
 static void hold_credit_mark(struct myco__interest *interest, uint64_t from, uint64_t position)
 {
-    MYCO_LIST_EACH (link, &interest->held_ack_requests) {
-        struct held_credit_request *held = MYCO_CONTAINER(link, struct held_credit_request, link);
+    MYCO_LIST_EACH_OF (struct held_credit_request, held, &interest->held_ack_requests, link) {
         if (held->peer != from) continue;
         held->position = position;
         return;
@@ -200,10 +197,8 @@ void myco__flow_mark_receive(struct myco_bus *bus, uint64_t from, struct myco_sl
         return;
     }
     interest->dropped_count += mark.missed;
-    MYCO_LIST_EACH (link, &interest->subscriptions) {
-        struct myco_bus_sub *sub = MYCO_CONTAINER(link, struct myco_bus_sub, member);
+    MYCO_LIST_EACH_OF (struct myco_bus_sub, sub, &interest->subscriptions, member)
         if (mark.missed) myco__slow_report_gap(bus, sub, mark.missed);
-    }
     if (interest->blocked_count) hold_credit_mark(interest, from, mark.position);
     struct myco__credit_reply reply =
         make_credit_reply(interest, interest->blocked_count ? 0 : mark.position);

@@ -92,8 +92,7 @@ static void free_removed_interests(struct myco_bus *bus)
     MYCO_MAP_EACH (struct myco__peer, peer, &bus->peers) {
         if (peer->sent_serial < min_sent_serial) min_sent_serial = peer->sent_serial;
     }
-    MYCO_LIST_EACH (link, &bus->removed_interests) {
-        struct myco__interest *interest = MYCO_CONTAINER(link, struct myco__interest, removed_link);
+    MYCO_LIST_EACH_OF (struct myco__interest, interest, &bus->removed_interests, removed_link) {
         if (interest->change_serial > min_sent_serial) break;
         myco__interest_remove(bus, &bus->local_interests, interest);
     }

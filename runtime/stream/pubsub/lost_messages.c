@@ -181,9 +181,7 @@ static bool write_message_counts(const struct myco__peer_counts *tally, struct m
 {
     bool has_unacked = false;
     myco_buf_u64(payload, tally->sent);
-    MYCO_LIST_EACH (link, &tally->offline_interests) {
-        const struct offline_interest *offline =
-            MYCO_CONTAINER(link, struct offline_interest, link);
+    MYCO_LIST_EACH_OF (const struct offline_interest, offline, &tally->offline_interests, link) {
         if (!offline->unacked) continue;
         myco_buf_slice(payload, offline_pattern(offline));
         myco_buf_slice(payload, offline_queue_name(offline));
@@ -208,9 +206,8 @@ void myco__message_counts_send(struct myco_bus *bus, struct myco__peer *peer)
     } else {
         myco_buf_free(&payload);
     }
-    MYCO_LIST_EACH (link, &peer_counts->offline_interests) {
-        const struct offline_interest *offline =
-            MYCO_CONTAINER(link, struct offline_interest, link);
+    MYCO_LIST_EACH_OF (
+        const struct offline_interest, offline, &peer_counts->offline_interests, link) {
         struct myco__interest *interest = myco__interest_find(
             bus, &peer->interests, offline_pattern(offline), offline_queue_name(offline));
         if (interest && offline->missed) myco__credit_add_missed(bus, interest, offline->missed);

@@ -142,8 +142,7 @@ static void drain_ready_subs(void *data)
     struct myco_bus *bus = data;
     struct myco_list subs_to_drain;
     myco_list_init(&subs_to_drain);
-    for (struct myco_list *link; (link = myco_list_pop(&bus->ready_subs));)
-        myco_list_append(&subs_to_drain, link);
+    myco_list_move_all(&subs_to_drain, &bus->ready_subs);
     for (struct myco_list *link; (link = myco_list_pop(&subs_to_drain));) {
         struct myco_bus_sub *sub = MYCO_CONTAINER(link, struct myco_bus_sub, ready_link);
         sub->reference_count++;

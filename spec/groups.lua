@@ -222,7 +222,7 @@ local groups <const> = {
       spec/end_to_end/daemon_rollout_spec.lua spec/end_to_end/workflow_files_spec.lua
       spec/end_to_end/workflow_keys_spec.lua spec/end_to_end/workflow_kills_spec.lua
       spec/end_to_end/workflow_mirror_spec.lua spec/end_to_end/workflow_node_spec.lua
-      spec/end_to_end/workflow_row_order_spec.lua
+      spec/end_to_end/workflow_row_order_spec.lua spec/end_to_end/workflow_retry_spec.lua
       spec/modules/added_destination_spec.lua spec/modules/live_spec.lua spec/connectors/conformance_spec.lua
       spec/connectors/source_buffer_spec.lua spec/connectors/unrepeatable_source_spec.lua
       spec/end_to_end/workflow_backfill_spec.lua]],

@@ -55,6 +55,53 @@ describe("a step before a replica", function()
     end
   end
 
+  it("warns once that it takes the destination's key for that of the source", function()
+    local result <const> = run([[{ "filter", where = "status == 'open'" }]], LEAVE .. LEAVE)
+    assert.equal(1, select(2, result.err:gsub("the source does not describe its key", "")), result.err)
+  end)
+
+  describe("whose key omits a part of the source's key", function()
+    local function run_versions(steps, key)
+      return workflow.run(folder, ([[{ "sqlite-changes", path = "shop.db", tables = { "t" }, triggers = true }, %s,
+        { "sqlite", path = "copy.db", table = "t", key = %s, create = true }]]):format(steps, key))
+    end
+
+    local function add_version(steps, key)
+      helper.run_program { "sqlite3", folder .. "/shop.db",
+        "create table t (id int, version int, is_current int, primary key (id, version)); "
+        .. "insert into t values (7, 1, 1)" }
+      assert.equal(0, run_versions(steps, key).status)
+      helper.run_program { "sqlite3", folder .. "/shop.db",
+        "insert into t values (7, 2, 1); update t set is_current = 0 where version = 1" }
+      return run_versions(steps, key)
+    end
+
+    it("stops instead of deleting another row, and continues with the remedy", function()
+      local result <const> = add_version('{ "filter", where = "is_current == 1" }', '"id"')
+      assert.equal("1\n", ask "select count(*) from t")
+      assert.matches("could delete another row, because the destination's key lacks version", result.err)
+      assert.equal(0, run_versions([[{ "filter", where = "_op != 'delete' and is_current == 1" }]], '"id"').status)
+      assert.equal("7|2\n", ask "select id, version from t")
+    end)
+
+    it("also stops if that is the primary key of an existing table", function()
+      ask "create table t (id int primary key, version int, is_current int)"
+      local result <const> = add_version('{ "filter", where = "is_current == 1" }', "nil")
+      assert.equal("1\n", ask "select count(*) from t")
+      assert.matches("could delete another row, because the destination's key lacks version", result.err)
+    end)
+
+    for steps, key in pairs {
+      ['{ "rename", fields = { version = "v" } }, { "filter", where = "is_current == 1" }'] = '{ "id", "v" }',
+      ['{ "filter", where = "is_current == 1" }, { "format", fields = { k = "{id}.{version}" } }'] = '"k"',
+    } do
+      it("continues if the key has that part after " .. steps, function()
+        assert.equal(0, add_version(steps, key).status)
+        assert.equal("7|1\n", ask "select id, is_current from t")
+      end)
+    end
+  end)
+
   for _, where in ipairs { "_op != 'update'", "_op != 'update' or status == 'open'" } do
     it("only omits an update with " .. where, function()
       assert.equal(0, run(('{ "filter", where = %q }'):format(where), LEAVE).status)

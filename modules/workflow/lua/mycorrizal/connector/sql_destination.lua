@@ -296,6 +296,18 @@ local function any_has_key(adapters)
   return false
 end
 
+-- Returns why the deletes that a filter has made could remove other rows of a table, or nil. See row_selection.lua.
+local function find_key_problem(adapter, required_keys)
+  local keys <const> = {}
+  for _, column in ipairs(required_keys and adapter.target.columns or {}) do
+    if column.key then keys[table_schema.field(column.name):lower()] = true end
+  end
+  for _, required in ipairs(next(keys) and required_keys or {}) do
+    if required.table == adapter.source and not keys[required.field:lower()] then return required.problem end
+  end
+  return nil
+end
+
 --- For a dry run: returns the rows of a batch that would be rejected. Changes nothing.
 ---@param batch any
 ---@return { row: integer, reason: string }[]?
@@ -332,6 +344,8 @@ function Tables:take(batch, order)
     or positions.waits(self.options, any_has_key(adapters))
   local groups = { waits = stops_at_failure, has_changes = has_changes, in_order = in_order or false }
   for _, adapter in ipairs(adapters) do
+    local key_problem <const> = find_key_problem(adapter, self.at and self.at.required_keys)
+    if key_problem then return self:blame(adapter.source, key_problem, "EINVAL") end
     local table_groups <const> = adapter.rows:groups()
     if has_changes and self.shadows then
       local ok <const>, message, code = self.shadows:redirect(adapter, table_groups)

@@ -6,6 +6,7 @@ local aggregating_step <const> = require "mycorrizal.workflow.engine.aggregating
 local batch_routing <const> = require "mycorrizal.workflow.engine.batch_routing"
 local connector_context <const> = require "mycorrizal.workflow.engine.connector_context"
 local record <const> = require "mycorrizal.record"
+local replay_route <const> = require "mycorrizal.workflow.failures.replay_route"
 local retry_failed_records <const> = require "mycorrizal.workflow.failures.retry_failed_records"
 local step_samples <const> = require "mycorrizal.workflow.engine.step_samples"
 local task <const> = require "mycorrizal.task"
@@ -103,7 +104,7 @@ local function build_route(plan, engine, source, samples, options)
   local run <const> = M.new_stub_run(plan, engine, options)
   local route, message = batch_routing.build_tree(run, source)
   if not route then return nil, message, run end
-  local target_edges <const> = options.failed and retry_failed_records.target_edges(run, options.failed)
+  local target_edges <const> = options.failed and replay_route.target_edges(run, options.failed)
   batch_routing.each_edge(route, function(edge)
     function edge.write(_, batch, range)
       if not checks_destinations(options) or target_edges and not target_edges[edge] then return true end

@@ -158,7 +158,8 @@ local function run_steps_with_sampling(node, batch, samples, sample_cursor)
 end
 
 -- Runs the steps of one node of the routing tree. Returns true, and the new sampling cursor if the batch is sampled.
-local function run_steps(node, batch, samples, sample_cursor)
+local function run_steps(node, batch, range, sample_cursor)
+  local samples <const> = range.samples
   if node.external then
     local ok, message, code = node.external:transform_batch(batch)
     if not ok then return nil, message, code end
@@ -166,7 +167,11 @@ local function run_steps(node, batch, samples, sample_cursor)
   elseif sample_cursor then
     return true, run_steps_with_sampling(node, batch, samples, sample_cursor)
   end
-  node.steps:run(batch)
+  for i, name in ipairs(range.substitutes and node.names or {}) do
+    local substitute <const> = range.substitutes[name]
+    if substitute then substitute:run(batch) elseif substitute == nil then node.steps:run(batch, i, i) end
+  end
+  if not range.substitutes then node.steps:run(batch) end
   return true
 end
 
@@ -182,7 +187,8 @@ end
 ---@param node myco.workflow.node
 ---@param batch any
 ---@param range { part: string, from: table?, to: table, identity: string, only: table?,
---- samples: myco.workflow.samples?, place: string? }
+--- samples: myco.workflow.samples?, place: string?, substitutes: table? } `substitutes` has, by the name of a step,
+--- the steps to run instead, or false to omit it.
 ---@param store_failures fun(failures: table[]): true?, string?, string?
 ---@param known_count integer? The number of the batch's failures that are already stored.
 ---@param sample_cursor myco.workflow.sample_cursor? The sampling cursor, if the batch is being sampled.
@@ -196,7 +202,7 @@ function M.route_batch(node, batch, range, store_failures, known_count, sample_c
   if node.changes then sequels, message, code = node.changes:prepare(batch, range) end
   if message then return nil, message, code end
   if node.steps then
-    ok, message, code = run_steps(node, batch, range.samples, sample_cursor)
+    ok, message, code = run_steps(node, batch, range, sample_cursor)
     if not ok then return nil, message, code end
     sample_cursor = message
   end

@@ -16,6 +16,7 @@ local M <const> = {}
 ---@class myco.workflow.change_pass
 ---@field engine myco.record.engine
 ---@field source myco.workflow.step?
+---@field range table The batch's position.
 ---@field schemas table<string, myco.table_schema>? The source's descriptions.
 ---@field operations table<integer, string|false> The `_op` of each record before the step.
 ---@field updates table<string, true> The operations that may replace an earlier version of a row.
@@ -90,7 +91,9 @@ local function new_pass(self, range)
   end
   local updates <const> = { update = true, [range.replaces or "update"] = true }
   if not range.from and source and source.side.replaces then updates.insert, updates.copy = true, true end -- A retry.
-  return { engine = self.run.engine, source = source, schemas = range.schemas, updates = updates, warn = warn }
+  return {
+    engine = self.run.engine, source = source, range = range, schemas = range.schemas, updates = updates, warn = warn,
+  }
 end
 
 --- Prepares a batch that is about to enter the step. Returns the argument for finish().

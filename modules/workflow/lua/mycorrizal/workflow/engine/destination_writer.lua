@@ -167,6 +167,7 @@ local function write_batch(self, batch, range, store_failures)
       identity = range.identity, keep = function(...) return rejections:store_rejections(...) end,
       copy_states = range.copy_states, paused_tables = range.pauses and range.pauses.tables,
       pauses_tables = range.pauses and range.pauses.is_enabled, splits_transaction = range.splits_transaction,
+      required_keys = range.required_keys and range.required_keys[self.step.name],
     }
     if self.schema_flow then
       write_range.schemas, write_range.is_filtered, write_range.types = self.schema_flow:apply(range.schemas)

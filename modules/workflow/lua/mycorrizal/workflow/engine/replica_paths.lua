@@ -3,6 +3,7 @@
 
 local aggregating_step <const> = require "mycorrizal.workflow.engine.aggregating_step"
 local step_effects <const> = require "mycorrizal.workflow.engine.step_effects"
+local step_inputs <const> = require "mycorrizal.workflow.engine.step_inputs"
 
 local M <const> = {}
 
@@ -19,7 +20,7 @@ end
 function M.passes_records(step) return step.role == "transform" and not aggregating_step.is_aggregating(step) end
 
 --- Returns the key fields of the replicas that receive the output of `step`, or nil if there is no replica.
----@param step myco.workflow.step
+---@param step myco.workflow.step|{ next: myco.workflow.step[] }
 ---@param keys table<string, true>? The set to add them to.
 ---@return table<string, true>?
 function M.keys_after(step, keys)
@@ -35,6 +36,31 @@ function M.keys_after(step, keys)
     end
   end
   return keys
+end
+
+--- Lists the replicas whose key must contain a field of the source's key. A step that reads the field exempts those
+--- after it, because it may select one value, or make another key from it.
+---@param step myco.workflow.step
+---@param field string The field's name in the output of `step`.
+---@param via myco.workflow.step? Only the replicas after this step count.
+---@param found table? The list to add them to.
+---@return { name: string, field: string, keys: table<string, true> }[]
+function M.replicas_needing(step, field, via, found)
+  found = found or {}
+  for _, successor in ipairs(step.next) do
+    if M.passes_records(successor) then
+      local inputs <const>, renamed <const> = step_inputs.of(successor), step_effects.of(successor).renamed or {}
+      local is_read <const> = inputs.reads[field]
+        or inputs.is_opaque and (not successor.fn or step_inputs.mentions(successor, field))
+      if not is_read then
+        M.replicas_needing(successor, renamed[field] or field, successor ~= via and via or nil, found)
+      end
+    elseif not via then
+      local keys <const> = M.keys_after { next = { successor } }
+      found[#found + 1] = keys and { name = successor.name, field = field, keys = keys }
+    end
+  end
+  return found
 end
 
 --- Returns whether a step removes the field `_op`.

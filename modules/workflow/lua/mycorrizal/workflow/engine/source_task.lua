@@ -7,6 +7,7 @@ local copy_progress <const> = require "mycorrizal.workflow.engine.copy_progress"
 local dead_letter_queue <const> = require "mycorrizal.workflow.failures.dead_letter_queue"
 local loop <const> = require "mycorrizal.io.loop"
 local read_ahead_limit <const> = require "mycorrizal.workflow.engine.read_ahead_limit"
+local replay_route <const> = require "mycorrizal.workflow.failures.replay_route"
 local retry_failed_records <const> = require "mycorrizal.workflow.failures.retry_failed_records"
 local row_order <const> = require "mycorrizal.workflow.failures.row_order"
 local task <const> = require "mycorrizal.task"
@@ -54,7 +55,7 @@ local function shared_failures(run, source, range, failures)
     table.insert(step and by_step[step] or shared, failure)
   end
   for step, list in pairs(by_step) do
-    local edges <const> = retry_failed_records.target_edges({ plan = run.plan, edges = source.edges }, { step = step })
+    local edges <const> = replay_route.target_edges({ plan = run.plan, edges = source.edges }, { step = step })
     for _, failure in ipairs(row_order.defer_failures(edges, range, list)) do shared[#shared + 1] = failure end
   end
   table.sort(shared, function(a, b) return a.row < b.row end)
@@ -80,6 +81,7 @@ local function process_batch(run, source, batch, partition, to)
   local name, side = source.step.name, source.step.side
   local range = { part = partition, from = source.positions[partition] or {}, to = to, identity = name, source = name }
   range.place = side.place and side.place(source.handle, partition) or partition -- a readable name, such as a path
+  range.input = batch:name()
   range.came_once = side.listens and true or nil -- The sender will not send these records again.
   range.schemas = side.schemas and side.schemas(source.handle)
   range.copy_states, range.pauses = side.copy_states and side.copy_states(source.handle), source.context.pauses

@@ -49,6 +49,15 @@ function M.each_record_of(store, workflow, edge, fn)
   end
 end
 
+-- Returns the store key of a failure. Several steps can fail on the same row number, in branches or after `split`.
+local function unique_key(workflow, range, row, failure)
+  local key <const> = M.failed_record_key(workflow, range, row, failure.edge)
+  local step <const> = failure.step or range.source
+  range.failed_steps = range.failed_steps or {}
+  range.failed_steps[key] = range.failed_steps[key] or step
+  return (failure.edge or range.failed_steps[key] == step) and key or ("%s/%s"):format(key, step)
+end
+
 --- Stores failed records. Call it before the position moves past them.
 ---@param store myco.workflow.store
 ---@param workflow string
@@ -61,13 +70,13 @@ function M.add_failures(store, workflow, range, failures)
   local entries, time_ms = {}, next_timestamp_ms(store)
   for i, failure in ipairs(failures) do
     local line = failure.line or ""
-    entries[i] = { M.failed_record_key(workflow, range, failure.row or i, failure.edge), {
+    entries[i] = { unique_key(workflow, range, failure.row or i, failure), {
       workflow = workflow, source = range.source, part = range.part, step = failure.step,
       found = not failure.is_json and range.to.found or nil, types = failure.types,
       edge = failure.edge, record = line:sub(1, M.RECORD_BYTES_MAX), size = #line, reason = redact.text(failure.reason),
       number = failure.number, offset = failure.offset, holds = failure.holds, time_ms = time_ms,
       came_once = range.came_once, row_keys = failure.row_keys, is_held = failure.is_held,
-      is_outdated = failure.is_outdated,
+      is_outdated = failure.is_outdated, input = range.input,
     } }
   end
   local ok, message, code = store.failed:put_many(entries)

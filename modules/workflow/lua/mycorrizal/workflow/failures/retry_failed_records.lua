@@ -14,6 +14,8 @@ local dead_letter_queue <const> = require "mycorrizal.workflow.failures.dead_let
 local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local held_back_records <const> = require "mycorrizal.workflow.failures.held_back_records"
 local key_set <const> = require "mycorrizal.workflow.failures.key_set"
+local merge_tables <const> = require "mycorrizal.connector.merge_tables"
+local replay_route <const> = require "mycorrizal.workflow.failures.replay_route"
 local row_keys <const> = require "mycorrizal.workflow.failures.row_keys"
 local row_order <const> = require "mycorrizal.workflow.failures.row_order"
 local state_store <const> = require "mycorrizal.workflow.engine.state_store"
@@ -23,6 +25,11 @@ local M <const> = {}
 local REPLAY_PARTITION <const> = "@again"
 local CHUNK_RECORDS <const> = 128 -- The most failed records that one step marks for replay, discards or replays.
 local REPLAY_BYTES_MAX <const> = 256 * 1024
+
+local UNKNOWN_KEY <const> = "this record may overwrite a later record, because a step makes its key: check the "
+  .. "destination, and then retry it again or discard it. It had failed with: "
+local WAS_SPLIT <const> = "this record may repeat the other elements of its list, which `split` has already passed on: "
+  .. "remove those with `pulse failed edit`, and then retry it again. It had failed with: "
 
 M.PARTITION = REPLAY_PARTITION
 
@@ -125,34 +132,21 @@ end
 ---@return string? code
 function M.parse_record(engine, record) return dead_letter_queue.parse_records(engine, { record }) end
 
---- Returns the destinations to replay a failed record to: the one that rejected it, or all after the step that failed.
----@param run { plan: myco.workflow.plan, edges: myco.workflow.edge[] }
----@param record table
----@return table<myco.workflow.edge, true>
-function M.target_edges(run, record)
-  local failed_step
-  for _, step in ipairs(run.plan.steps) do
-    if step.name == record.step then failed_step = step end
-  end
-  local reached_steps = {}
-  local function visit_step(step)
-    reached_steps[step] = true
-    for _, successor in ipairs(step.next) do visit_step(successor) end
-  end
-  if failed_step then visit_step(failed_step) end
-  local edges = {}
-  for _, edge in ipairs(run.edges) do
-    local step <const> = edge.step.origin or edge.step.shared and edge.step.shared.step or edge.step
-    edges[edge] = record.edge == edge.id or not record.edge and (not failed_step or reached_steps[step]) or nil
-  end
-  return edges
-end
-
--- Updates a failed record that has failed again. It keeps its key, and therefore its order.
+-- Updates a failed record that has failed again. It keeps its key, and therefore its order. If it has just failed in
+-- another branch too, that branch gets a copy.
 local function update_failure(store, record, failure)
+  local branch <const> = record.edge or failure.edge or failure.step
+  record.branch = record.branch or branch
+  local is_copy <const> = branch ~= record.branch
   record.again, record.holds = nil, failure.holds or record.holds
-  local _, message, code = store.failed:update(record.key, function(stored)
+  local _, message, code = store.failed:update(record.key .. (is_copy and "/" .. branch or ""), function(stored)
+    if is_copy then
+      stored = merge_tables(record)
+      stored.key, stored.version, stored.branch, stored.is_requested, stored.holds = nil, nil, nil, nil, nil
+    end
     if not stored then return nil end
+    if failure.step then stored.furthest_step = failure.furthest_step end
+    stored.is_warned = failure.is_warned or stored.is_warned
     stored.again, stored.attempts = nil, (stored.attempts or 0) + 1
     stored.reason, stored.step, stored.edge = failure.reason, failure.step or stored.step, failure.edge or stored.edge
     stored.holds, stored.is_held = failure.holds or stored.holds, failure.is_held
@@ -174,29 +168,33 @@ end
 local function parse_group(engine, records)
   local batch, message = dead_letter_queue.parse_records(engine, records)
   if not records[2] then return batch, message end
-  return batch and batch:count() + #batch:failures() == #records and batch or nil
+  return batch and batch:count() + #batch:failures() == #records and batch:origin(1).offset and batch or nil
 end
 
 -- Returns whether a failure keeps a record from one of `edges`, and not only from a branch that does not need it.
 local function is_on_the_way(run, failure, edges)
-  for edge in pairs(M.target_edges(run, failure)) do
+  for edge in pairs(replay_route.target_edges(run, failure)) do
     if edges[edge] then return true end
   end
   return false
 end
 
 local function deliver_batch(run, source, batch, records, to)
-  local last_range <const> = source.last_range or {}
+  local last_range <const>, by_offset <const> = source.last_range or {}, {}
+  local furthest_steps <const> = replay_route.furthest_steps(run, records[1])
+  -- Steps can renumber the rows, but not change their offsets.
+  for row, record in ipairs(records[2] and records or {}) do by_offset[batch:origin(row).offset] = record end
   local batch_range = {
-    part = REPLAY_PARTITION, to = to, identity = source.step.name, only = M.target_edges(run, records[1]),
+    part = REPLAY_PARTITION, to = to, identity = source.step.name, only = replay_route.target_edges(run, records[1]),
     schemas = last_range.schemas, copy_states = last_range.copy_states,
-    splits_transaction = last_range.splits_transaction,
+    splits_transaction = last_range.splits_transaction, substitutes = replay_route.substitutes(run, records[1]),
   }
   local ok, message, code = batch_routing.route_batch(source.route, batch, batch_range, function(failures)
     for _, failure in ipairs(failures) do
       local updated, err, err_code = true, nil, nil
       if is_on_the_way(run, failure, batch_range.only) then
-        updated, err, err_code = update_failure(run.store, records[failure.row or 1], failure)
+        failure.furthest_step = furthest_steps[failure.step]
+        updated, err, err_code = update_failure(run.store, by_offset[failure.offset] or records[1], failure)
       end
       if not updated then return nil, err, err_code end
     end
@@ -259,13 +257,13 @@ local function ordering_keys(record)
   return keys
 end
 
--- Returns why a record must not be retried, or nil.
+-- Returns why a record must not be retried, or nil. The second result is true if a further request overrides that.
 local function refusal_of(run, source, record)
   if record.is_outdated then return record.reason end
   if (record.size or 0) > #record.record then
     return "only the beginning of this record is stored: replace it with `pulse failed edit`, or discard it"
   end
-  local edges <const> = M.target_edges(run, record)
+  local edges <const> = replay_route.target_edges(run, record)
   if not next(edges) then return ("the workflow no longer has the destination %s"):format(record.edge or "") end
   local is_untracked <const> = source.step.side.tells_changes and not record.row_keys and not record.holds
   for edge in pairs(is_untracked and record.record:find '"_op":' and edges or {}) do
@@ -273,6 +271,11 @@ local function refusal_of(run, source, record)
       return "this change may be outdated, because later changes of its row were not held back: discard it, and copy "
         .. "the table again with `resync`"
     end
+  end
+  if record.row_keys or record.holds or record.is_warned or record.step == source.step.name then return nil end
+  if replay_route.was_split(run, record) then return WAS_SPLIT .. record.reason, true end
+  for edge in pairs(edges) do
+    if row_keys.lacks_key(edge, record) then return UNKNOWN_KEY .. record.reason, true end
   end
   return nil
 end
@@ -282,11 +285,15 @@ end
 ---@field private keys myco.workflow.key_set The keys in the group. A later record with one of them must wait.
 
 -- Returns whether a record can be replayed with `group`: it needs the same path and format, and must be one line.
-local function can_join_group(group, record, keys)
+local function can_join_group(run, group, record, keys)
   local first = group[1]
   if not first then return true end
+  for _, step in ipairs(run.plan.steps) do
+    if step.kind == "tag" then return false end -- Each record has its own substitute for this step.
+  end
   return #group < CHUNK_RECORDS and group.size + #record.record <= REPLAY_BYTES_MAX
-    and not group.keys:overlapping(keys)[1] and (first.edge or first.step) == (record.edge or record.step)
+    and not group.keys:overlapping(keys)[1]
+    and (first.furthest_step or first.step) == (record.furthest_step or record.step)
     and first.edge == record.edge and deep_equal(first.found, record.found)
     and not (first.record .. record.record):find "[\r\n]"
 end
@@ -318,11 +325,12 @@ function M.replay_marked(run, source)
   if source.again == nil then ok, message, code = finish_last_replay(run, source, pending_records) end
   local function add_record(record)
     local keys <const> = ordering_keys(record)
-    if record.again and not can_join_group(group, record, keys) then
+    if record.again and not can_join_group(run, group, record, keys) then
       local is_sent, err, err_code = flush_group()
       if not is_sent then return nil, err, err_code end
     end
-    local refusal <const> = record.again and refusal_of(run, source, record)
+    local refusal, is_warned
+    if record.again then refusal, is_warned = refusal_of(run, source, record) end
     if record.again and not refusal and not blocked_keys:overlapping(keys)[1] then
       group[#group + 1], group.size = record, group.size + #record.record
       group.keys:put(record, keys)
@@ -331,7 +339,7 @@ function M.replay_marked(run, source)
     blocked_keys:put(record, keys)
     if refusal then
       run.options.log("warn", ("the failed record %s is not retried: see `pulse failed show`"):format(record.key))
-      return update_failure(run.store, record, { reason = refusal })
+      return update_failure(run.store, record, { reason = refusal, is_warned = is_warned })
     end
     if not record.is_requested or not record.again then return true end
     local reason <const> = record.holds and held_back_records.blocked_record_reason(record.holds) or row_order.HELD_BACK

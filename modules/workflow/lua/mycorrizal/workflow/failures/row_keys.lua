@@ -30,6 +30,15 @@ local function destination_fields(step)
   return fields
 end
 
+--- Returns whether a destination replaces records by a key that a failed record does not contain.
+---@param edge myco.workflow.edge
+---@param record { record: string, found: table? }
+---@return boolean
+function M.lacks_key(edge, record)
+  return not edge.step.origin and destination_fields(edge.step)[1] ~= nil
+    and not M.of(edge, { to = record }, { { line = record.record } })[1].keys[1]
+end
+
 --- Returns whether a destination applies change records, instead of storing them as they are.
 ---@param step myco.workflow.step
 ---@return boolean

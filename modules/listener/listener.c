@@ -7,6 +7,7 @@
 #include "base/descriptors.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "listener/address.h"
 
 enum { BACKLOG = 511, STALL_CHECK_MS = 1000 };
 
@@ -30,37 +31,14 @@ struct listener_client *listener_find_client(struct listener *listener, uint64_t
     return myco_map_get(&listener->clients_by_id, id);
 }
 
-/* Formats the address as HOST:PORT, and returns the port. */
-static int format_address(const struct sockaddr_storage *address, char *text, size_t size)
-{
-    char host[INET6_ADDRSTRLEN] = "";
-    if (address->ss_family == AF_INET6) {
-        const struct sockaddr_in6 *ipv6 = (const struct sockaddr_in6 *)address;
-        uv_ip6_name(ipv6, host, sizeof host);
-        snprintf(text, size, "[%s]:%d", host, ntohs(ipv6->sin6_port));
-        return ntohs(ipv6->sin6_port);
-    }
-    const struct sockaddr_in *ipv4 = (const struct sockaddr_in *)address;
-    uv_ip4_name(ipv4, host, sizeof host);
-    snprintf(text, size, "%s:%d", host, ntohs(ipv4->sin_port));
-    return ntohs(ipv4->sin_port);
-}
-
-static bool is_loopback(const struct sockaddr_storage *address)
-{
-    if (address->ss_family == AF_INET6)
-        return IN6_IS_ADDR_LOOPBACK(&((const struct sockaddr_in6 *)address)->sin6_addr);
-    return ntohl(((const struct sockaddr_in *)address)->sin_addr.s_addr) >> 24 == 127;
-}
-
 static void record_peer_address(struct listener_client *client)
 {
     struct sockaddr_storage peer;
     int address_size = sizeof peer;
     client->is_remote = true;
     if (uv_tcp_getpeername(&client->socket, (struct sockaddr *)&peer, &address_size)) return;
-    format_address(&peer, client->address, sizeof client->address);
-    client->is_remote = !is_loopback(&peer);
+    listener_format_address(&peer, client->address, sizeof client->address);
+    client->is_remote = !listener_is_loopback(&peer);
 }
 
 static void on_connection(uv_stream_t *socket, int status)
@@ -149,16 +127,6 @@ void listener_schedule_flush(struct listener *listener)
         uv_prepare_start(&listener->flush_prepare, flush_ready_clients);
 }
 
-static int read_address(
-    const char *host, int port, struct sockaddr_storage *address, struct myco_err *err)
-{
-    int rc = uv_ip4_addr(host, port, (struct sockaddr_in *)address);
-    if (rc) rc = uv_ip6_addr(host, port, (struct sockaddr_in6 *)address);
-    return rc ? myco_err(err, MYCO_EINVAL,
-                    "cannot listen on '%s': the host must be a numeric IP address", host)
-              : 0;
-}
-
 /* Replaces `address` with the one that was bound. `host` and `port` are for the error message. */
 static int listen_at(uv_tcp_t *socket, struct myco_os_acceptor **acceptor, const char *host,
     int port, struct sockaddr_storage *address, struct myco_err *err)
@@ -167,9 +135,7 @@ static int listen_at(uv_tcp_t *socket, struct myco_os_acceptor **acceptor, const
     int rc = uv_tcp_bind(socket, (const struct sockaddr *)address, 0);
     if (!rc) rc = myco_os_listen(acceptor, socket, BACKLOG, on_connection);
     if (!rc) rc = uv_tcp_getsockname(socket, (struct sockaddr *)address, &address_size);
-    if (!rc) return 0;
-    int code = rc == UV_EADDRINUSE ? MYCO_EADDRINUSE : rc == UV_EACCES ? MYCO_EDENIED : MYCO_EINVAL;
-    return myco_err(err, code, "cannot listen on %s port %d: %s", host, port, uv_strerror(rc));
+    return rc ? listener_listen_error(rc, host, port, err) : 0;
 }
 
 static void on_closed(uv_handle_t *handle)
@@ -182,7 +148,7 @@ struct listener *listener_open(uv_loop_t *loop, const struct listener_options *o
 {
     struct sockaddr_storage address;
     struct listener_tls *tls = NULL;
-    if (read_address(options->host, options->port, &address, err)) return NULL;
+    if (listener_parse_address(options->host, options->port, &address, err)) return NULL;
     if (options->certificate &&
         !(tls = listener_tls_new(options->certificate, options->key, options->clients, err)))
         return NULL;
@@ -200,7 +166,8 @@ struct listener *listener_open(uv_loop_t *loop, const struct listener_options *o
     listener->socket.data = listener->flush_prepare.data = listener->stall_timer.data = listener;
     int rc = listen_at(
         &listener->socket, &listener->acceptor, options->host, options->port, &address, err);
-    listener->options.port = format_address(&address, listener->address, sizeof listener->address);
+    listener->options.port =
+        listener_format_address(&address, listener->address, sizeof listener->address);
     listener->options.host = listener->options.certificate = listener->options.key =
         listener->options.clients = NULL;
     if (!rc) return listener;
@@ -213,15 +180,15 @@ int listener_listen_framed(struct listener *listener, const char *host, int port
     const struct listener_framing *framing, struct myco_err *err)
 {
     struct sockaddr_storage address;
-    int rc = read_address(host, port, &address, err);
+    int rc = listener_parse_address(host, port, &address, err);
     if (rc) return rc;
     uv_tcp_init(listener->loop, &listener->framed.socket);
     listener->framed.socket.data = listener;
     listener->framed.framing = framing;
     listener_ref(listener);
     rc = listen_at(&listener->framed.socket, &listener->framed.acceptor, host, port, &address, err);
-    listener->framed.port =
-        format_address(&address, listener->framed.address, sizeof listener->framed.address);
+    listener->framed.port = listener_format_address(
+        &address, listener->framed.address, sizeof listener->framed.address);
     return rc;
 }
 

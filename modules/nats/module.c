@@ -2,11 +2,10 @@
 #include <lauxlib.h>
 #include <lua.h>
 
-#include "base/assert.h"
 #include "base/clamp_size.h"
 #include "base/descriptors.h"
-#include "base/mem.h"
 #include "http/listeners.h"
+#include "listener/lua_binding.h"
 #include "nats/binding.h"
 #include "nats/consumer.h"
 #include "nats/websocket.h"
@@ -17,71 +16,39 @@
 
 MYCO_API int luaopen_nats(lua_State *L);
 
-/* Connects a server to its Lua callbacks, which run from the event loop, never inside a call from
- * Lua. Freed once the userdata is garbage-collected and the server has finished closing. */
 struct server_binding {
-    bool is_server_freed;
-    struct nats_server *server; /* NULL once close() was called. */
-    lua_State *L;               /* The main thread, or NULL after garbage collection. */
-    int on_connect, check_permission, allows_origin, on_request, on_subscribed, on_closed,
-        on_error; /* Lua registry references to the callbacks. */
+    struct listener_binding base;
+    /* Lua registry references to the callbacks. */
+    int on_connect, check_permission, allows_origin, on_request, on_subscribed;
 };
 
 struct nats_server *nats_check_server(lua_State *L)
 {
-    struct server_binding **binding = luaL_checkudata(L, 1, SERVER_METATABLE);
-    struct nats_server *server = *binding ? (*binding)->server : NULL;
-    if (!server) luaL_argerror(L, 1, "the server is closed");
-    MYCO_ASSERT(server);
-    return server;
-}
-
-static int add_traceback(lua_State *L)
-{
-    luaL_traceback(L, L, lua_tostring(L, 1), 1);
-    return 1;
-}
-
-/* Calls the Lua function that is on the stack with its `count` arguments, and passes any error to
- * the error callback. Returns true if the function returns a true value. */
-static bool call_lua(struct server_binding *binding, int count)
-{
-    lua_State *L = binding->L;
-    int handler_index = lua_gettop(L) - count;
-    lua_pushcfunction(L, add_traceback);
-    lua_insert(L, handler_index);
-    bool succeeded = lua_pcall(L, count, 1, handler_index) == LUA_OK,
-         is_true = succeeded && lua_toboolean(L, -1);
-    if (!succeeded) {
-        lua_rawgeti(L, LUA_REGISTRYINDEX, binding->on_error);
-        lua_insert(L, -2);
-        lua_pcall(L, 1, 0, 0);
-    }
-    lua_settop(L, handler_index - 1);
-    return is_true;
+    return listener_check_server(L, SERVER_METATABLE);
 }
 
 lua_State *nats_lua_state(const struct nats_server *server)
 {
-    return ((const struct server_binding *)server->events.data)->L;
+    return ((const struct listener_binding *)server->events.data)->L;
 }
 
 bool nats_call_lua(const struct nats_server *server, int argument_count)
 {
-    return call_lua(server->events.data, argument_count);
+    return listener_call_lua(server->events.data, argument_count);
 }
 
 /* Calls on_connect(client_id, options_json, is_remote, address). */
 static void on_connect(struct nats_client *client, struct myco_slice options, void *data)
 {
     struct server_binding *binding = data;
-    if (!binding->L) return;
-    lua_rawgeti(binding->L, LUA_REGISTRYINDEX, binding->on_connect);
-    lua_pushinteger(binding->L, (lua_Integer)client->conn.id);
-    lua_pushlstring(binding->L, options.data, options.size);
-    lua_pushboolean(binding->L, client->conn.is_remote);
-    lua_pushstring(binding->L, client->conn.address);
-    call_lua(binding, 4);
+    lua_State *L = binding->base.L;
+    if (!L) return;
+    lua_rawgeti(L, LUA_REGISTRYINDEX, binding->on_connect);
+    lua_pushinteger(L, (lua_Integer)client->conn.id);
+    lua_pushlstring(L, options.data, options.size);
+    lua_pushboolean(L, client->conn.is_remote);
+    lua_pushstring(L, client->conn.address);
+    listener_call_lua(&binding->base, 4);
 }
 
 /* Calls Lua's permission check: may(user, credentials time, is_write, name, is_bucket). */
@@ -89,14 +56,15 @@ static bool check_permission(const struct nats_client *client, bool is_write,
     struct myco_slice name, bool is_bucket, void *data)
 {
     struct server_binding *binding = data;
-    if (!binding->L) return false;
-    lua_rawgeti(binding->L, LUA_REGISTRYINDEX, binding->check_permission);
-    lua_pushstring(binding->L, client->user);
-    lua_pushinteger(binding->L, (lua_Integer)client->credentials_set_ms);
-    lua_pushboolean(binding->L, is_write);
-    lua_pushlstring(binding->L, name.data, name.size);
-    lua_pushboolean(binding->L, is_bucket);
-    return call_lua(binding, 5);
+    lua_State *L = binding->base.L;
+    if (!L) return false;
+    lua_rawgeti(L, LUA_REGISTRYINDEX, binding->check_permission);
+    lua_pushstring(L, client->user);
+    lua_pushinteger(L, (lua_Integer)client->credentials_set_ms);
+    lua_pushboolean(L, is_write);
+    lua_pushlstring(L, name.data, name.size);
+    lua_pushboolean(L, is_bucket);
+    return listener_call_lua(&binding->base, 5);
 }
 
 /* Calls on_request(client_id, user, since, subject, reply, headers, data), which must call
@@ -104,54 +72,37 @@ static bool check_permission(const struct nats_client *client, bool is_write,
 static void on_request(struct nats_client *client, const struct myco_msg *msg, void *data)
 {
     struct server_binding *binding = data;
-    if (!binding->L) return;
-    lua_rawgeti(binding->L, LUA_REGISTRYINDEX, binding->on_request);
-    lua_pushinteger(binding->L, (lua_Integer)client->conn.id);
-    lua_pushstring(binding->L, client->user);
-    lua_pushinteger(binding->L, (lua_Integer)client->credentials_set_ms);
-    myco__push_slice(binding->L, msg->subject);
-    myco__push_slice(binding->L, msg->reply);
-    myco__push_slice(binding->L, msg->headers);
-    myco__push_slice(binding->L, msg->data);
-    call_lua(binding, 7);
+    lua_State *L = binding->base.L;
+    if (!L) return;
+    lua_rawgeti(L, LUA_REGISTRYINDEX, binding->on_request);
+    lua_pushinteger(L, (lua_Integer)client->conn.id);
+    lua_pushstring(L, client->user);
+    lua_pushinteger(L, (lua_Integer)client->credentials_set_ms);
+    myco__push_slice(L, msg->subject);
+    myco__push_slice(L, msg->reply);
+    myco__push_slice(L, msg->headers);
+    myco__push_slice(L, msg->data);
+    listener_call_lua(&binding->base, 7);
 }
 
 static void on_subscribed(struct myco_slice subject, void *data)
 {
     struct server_binding *binding = data;
-    if (!binding->L) return;
-    lua_rawgeti(binding->L, LUA_REGISTRYINDEX, binding->on_subscribed);
-    myco__push_slice(binding->L, subject);
-    call_lua(binding, 1);
+    lua_State *L = binding->base.L;
+    if (!L) return;
+    lua_rawgeti(L, LUA_REGISTRYINDEX, binding->on_subscribed);
+    myco__push_slice(L, subject);
+    listener_call_lua(&binding->base, 1);
 }
 
 static bool allows_origin(struct myco_slice origin, void *data)
 {
     struct server_binding *binding = data;
-    if (!binding->L) return false;
-    lua_rawgeti(binding->L, LUA_REGISTRYINDEX, binding->allows_origin);
-    myco__push_slice(binding->L, origin);
-    return call_lua(binding, 1);
-}
-
-static void on_closed(void *data)
-{
-    struct server_binding *binding = data;
-    binding->is_server_freed = true;
-    if (!binding->L) {
-        myco_free(binding);
-        return;
-    }
-    lua_rawgeti(binding->L, LUA_REGISTRYINDEX, binding->on_closed);
-    call_lua(binding, 0);
-}
-
-static bool get_boolean_field(lua_State *L, int table, const char *name)
-{
-    lua_getfield(L, table, name);
-    bool value = lua_toboolean(L, -1);
-    lua_pop(L, 1);
-    return value;
+    lua_State *L = binding->base.L;
+    if (!L) return false;
+    lua_rawgeti(L, LUA_REGISTRYINDEX, binding->allows_origin);
+    myco__push_slice(L, origin);
+    return listener_call_lua(&binding->base, 1);
 }
 
 static bool is_field_false(lua_State *L, int table, const char *name)
@@ -159,22 +110,6 @@ static bool is_field_false(lua_State *L, int table, const char *name)
     bool is_false = lua_getfield(L, table, name) == LUA_TBOOLEAN && !lua_toboolean(L, -1);
     lua_pop(L, 1);
     return is_false;
-}
-
-static void *get_pointer_field(lua_State *L, const char *name)
-{
-    lua_getfield(L, 1, name);
-    void *pointer = lua_touserdata(L, -1);
-    luaL_argcheck(L, pointer, 1, name);
-    lua_pop(L, 1);
-    return pointer;
-}
-
-static int ref_function_field(lua_State *L, const char *name)
-{
-    if (lua_getfield(L, 1, name) != LUA_TFUNCTION)
-        luaL_error(L, "the callback %s must be a function", name);
-    return luaL_ref(L, LUA_REGISTRYINDEX);
 }
 
 /* open { calls =, node =, loop =, host =, port =, certificate =, key =, authorities =, clients =,
@@ -193,69 +128,48 @@ static int open_server(lua_State *L)
         .write_timeout_ms = (unsigned)module_integer_option(L, "patience"),
         .rejection = "INFO {}\r\n-ERR 'maximum connections exceeded'\r\n",
         .greets_before_tls = true};
-    struct nats_options options = {.calls = get_pointer_field(L, "calls"),
-        .node = get_pointer_field(L, "node"),
+    struct nats_options options = {.calls = listener_pointer_option(L, "calls"),
+        .node = listener_pointer_option(L, "node"),
         .payload_max = myco_clamp_size(module_integer_option(L, "payload")),
         .unread_bytes_max = myco_clamp_size(module_integer_option(L, "unread")),
         .subscriptions_max = (unsigned)module_integer_option(L, "subscriptions"),
         .ping_interval_ms = (unsigned)module_integer_option(L, "ping"),
         .stall_timeout_ms = (unsigned)module_integer_option(L, "stall")};
-    uv_loop_t *loop = get_pointer_field(L, "loop");
-    struct server_binding callbacks = {.on_connect = ref_function_field(L, "on_connect"),
-        .check_permission = ref_function_field(L, "may"),
-        .allows_origin = ref_function_field(L, "allows_origin"),
-        .on_request = ref_function_field(L, "on_request"),
-        .on_subscribed = ref_function_field(L, "on_subscribed"),
-        .on_closed = ref_function_field(L, "on_closed"),
-        .on_error = ref_function_field(L, "on_trouble")};
-    struct server_binding **userdata = lua_newuserdatauv(L, sizeof *userdata, 0);
-    *userdata = NULL;
-    luaL_setmetatable(L, SERVER_METATABLE);
-    struct server_binding *binding = myco_memdup(&callbacks, sizeof callbacks);
-    lua_rawgeti(L, LUA_REGISTRYINDEX, LUA_RIDX_MAINTHREAD);
-    binding->L = lua_tothread(L, -1);
-    lua_pop(L, 1);
+    uv_loop_t *loop = listener_pointer_option(L, "loop");
+    struct server_binding callbacks = {.on_connect = listener_callback_option(L, "on_connect"),
+        .check_permission = listener_callback_option(L, "may"),
+        .allows_origin = listener_callback_option(L, "allows_origin"),
+        .on_request = listener_callback_option(L, "on_request"),
+        .on_subscribed = listener_callback_option(L, "on_subscribed")};
+    struct server_binding *binding =
+        listener_binding_new(L, SERVER_METATABLE, &callbacks.base, sizeof callbacks);
     struct nats_events events = {.connect = on_connect,
         .is_allowed = check_permission,
         .allows_origin = allows_origin,
         .request = on_request,
         .subscribed = on_subscribed,
-        .closed = on_closed,
+        .closed = listener_binding_on_closed,
         .data = binding};
-    binding->server = nats_open(loop, &listener_options, &options, &events, &err);
-    if (binding->server) {
-        binding->server->allows_remote_clients = get_boolean_field(L, 1, "everybody");
-        *userdata = binding;
-        return 1;
-    }
-    myco_free(binding);
-    lua_pushnil(L);
-    lua_pushstring(L, err.message);
-    lua_pushstring(L, options.calls->errname(err.code));
-    return 3;
+    struct nats_server *server = nats_open(loop, &listener_options, &options, &events, &err);
+    if (server) server->allows_remote_clients = listener_boolean_field(L, 1, "everybody");
+    binding->base.server = server;
+    return listener_binding_return(L, &binding->base, options.calls, &err);
 }
 
 /* close(): starts closing the server, and calls on_closed when that is complete. */
 static int close_server(lua_State *L)
 {
-    struct server_binding **userdata = luaL_checkudata(L, 1, SERVER_METATABLE);
-    struct server_binding *binding = *userdata;
-    if (binding && binding->server) nats_close(binding->server);
-    if (binding) binding->server = NULL;
+    struct listener_binding *binding = listener_open_binding(L, SERVER_METATABLE);
+    if (!binding) return 0;
+    nats_close(binding->server);
+    binding->server = NULL;
     return 0;
 }
 
-/* Closes the server when its userdata is garbage-collected. on_closed is then not called. */
 static int gc_server(lua_State *L)
 {
-    struct server_binding **userdata = luaL_checkudata(L, 1, SERVER_METATABLE);
-    struct server_binding *binding = *userdata;
     close_server(L);
-    *userdata = NULL;
-    if (binding && binding->is_server_freed)
-        myco_free(binding);
-    else if (binding)
-        binding->L = NULL;
+    listener_binding_collect(L, SERVER_METATABLE);
     return 0;
 }
 
@@ -366,9 +280,9 @@ static int admit_client(lua_State *L)
     struct nats_admit_options admission = {.user = luaL_checkstring(L, 3),
         .credentials_set_ms = (uint64_t)luaL_checkinteger(L, 4),
         .is_unrestricted = lua_toboolean(L, 5),
-        .is_verbose = get_boolean_field(L, 6, "verbose"),
-        .wants_headers = get_boolean_field(L, 6, "headers"),
-        .wants_no_responders = get_boolean_field(L, 6, "no_responders"),
+        .is_verbose = listener_boolean_field(L, 6, "verbose"),
+        .wants_headers = listener_boolean_field(L, 6, "headers"),
+        .wants_no_responders = listener_boolean_field(L, 6, "no_responders"),
         .wants_no_echo = is_field_false(L, 6, "echo"),
         .is_pedantic = !is_field_false(L, 6, "pedantic")};
     if (client && client->is_authenticating) nats_admit_client(client, &admission);

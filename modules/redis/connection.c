@@ -2,6 +2,7 @@
 
 #include "base/descriptors.h"
 #include "base/mem.h"
+#include "listener/address.h"
 #include "redis/server.h"
 
 #define READ_AHEAD_BYTES      (256u * 1024) /* bytes buffered while a command is in progress */
@@ -218,11 +219,8 @@ static void store_peer_address(struct redis_connection *connection)
     struct sockaddr_storage peer;
     int address_size = sizeof peer;
     if (uv_tcp_getpeername(&connection->socket, (struct sockaddr *)&peer, &address_size)) return;
-    redis_format_address(&peer, connection->address, sizeof connection->address);
-    if (peer.ss_family == AF_INET6)
-        connection->is_remote = !IN6_IS_ADDR_LOOPBACK(&((struct sockaddr_in6 *)&peer)->sin6_addr);
-    else
-        connection->is_remote = ntohl(((struct sockaddr_in *)&peer)->sin_addr.s_addr) >> 24 != 127;
+    listener_format_address(&peer, connection->address, sizeof connection->address);
+    connection->is_remote = !listener_is_loopback(&peer);
 }
 
 void redis_connection_accept(struct redis_server *server)

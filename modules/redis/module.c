@@ -5,6 +5,7 @@
 #include "base/clamp_size.h"
 #include "base/mem.h"
 #include "http/listeners.h"
+#include "listener/lua_binding.h"
 #include "redis/lua_server.h"
 
 #define SERVER_METATABLE  "mycorrizal.redis.server"
@@ -12,52 +13,24 @@
 
 MYCO_API int luaopen_redis(lua_State *L);
 
-/* A server and its Lua callbacks, which run from the event loop and never within a call from Lua.
- * This struct is freed once Lua has collected its userdata and the server has been freed. */
 struct lua_server {
-    bool is_closed;                               /* The server has finished closing. */
-    struct redis_server *server;                  /* NULL after close() */
-    lua_State *L;                                 /* main coroutine; NULL once collected */
-    int on_command, on_open, on_closed, on_error; /* Lua callbacks, as registry references */
+    struct listener_binding base;
+    int on_command, on_open; /* Lua callbacks, as registry references */
 };
 
 struct redis_server *redis_check_server(lua_State *L)
 {
-    struct lua_server **binding = luaL_checkudata(L, 1, SERVER_METATABLE);
-    struct redis_server *server = *binding ? (*binding)->server : NULL;
-    luaL_argcheck(L, server, 1, "the server is closed");
-    return server;
+    return listener_check_server(L, SERVER_METATABLE);
 }
 
 /* ── Callbacks into Lua ── */
-
-static int add_traceback(lua_State *L)
-{
-    luaL_traceback(L, L, lua_tostring(L, 1), 1);
-    return 1;
-}
-
-/* Calls the function on the stack with `count` arguments. Any error goes to the error callback. */
-static void call_protected(struct lua_server *binding, int count)
-{
-    lua_State *L = binding->L;
-    int handler_index = lua_gettop(L) - count;
-    lua_pushcfunction(L, add_traceback);
-    lua_insert(L, handler_index);
-    if (lua_pcall(L, count, 0, handler_index)) {
-        lua_rawgeti(L, LUA_REGISTRYINDEX, binding->on_error);
-        lua_insert(L, -2);
-        lua_pcall(L, 1, 0, 0);
-    }
-    lua_settop(L, handler_index - 1);
-}
 
 /* Passes a client's command to the Lua callback on_command(id, name, argument, …). */
 static void on_command(struct redis_connection *connection, const struct myco_slice *arguments,
     uint32_t count, void *data)
 {
     struct lua_server *binding = data;
-    lua_State *L = binding->L;
+    lua_State *L = binding->base.L;
     if (!L || count > LUA_ARGUMENTS_MAX || !lua_checkstack(L, (int)count + 8)) {
         myco_resp_error(&connection->out, "ERR too many arguments");
         connection->is_busy = false;
@@ -66,121 +39,58 @@ static void on_command(struct redis_connection *connection, const struct myco_sl
     lua_rawgeti(L, LUA_REGISTRYINDEX, binding->on_command);
     lua_pushinteger(L, (lua_Integer)connection->id);
     for (uint32_t i = 0; i < count; i++) lua_pushlstring(L, arguments[i].data, arguments[i].size);
-    call_protected(binding, (int)count + 1);
+    listener_call_lua(&binding->base, (int)count + 1);
 }
 
 /* Asks Lua to open a database, through the callback on_open(database, may_create). */
 static void on_open(unsigned database, bool may_create, void *data)
 {
     struct lua_server *lua_server = data;
-    if (!lua_server->L) return;
-    lua_rawgeti(lua_server->L, LUA_REGISTRYINDEX, lua_server->on_open);
-    lua_pushinteger(lua_server->L, database);
-    lua_pushboolean(lua_server->L, may_create);
-    call_protected(lua_server, 2);
-}
-
-static void on_closed(void *data)
-{
-    struct lua_server *binding = data;
-    binding->is_closed = true;
-    if (!binding->L) {
-        myco_free(binding);
-        return;
-    }
-    lua_rawgeti(binding->L, LUA_REGISTRYINDEX, binding->on_closed);
-    call_protected(binding, 0);
+    lua_State *L = lua_server->base.L;
+    if (!L) return;
+    lua_rawgeti(L, LUA_REGISTRYINDEX, lua_server->on_open);
+    lua_pushinteger(L, database);
+    lua_pushboolean(L, may_create);
+    listener_call_lua(&lua_server->base, 2);
 }
 
 /* ── Opening and closing ── */
-
-static lua_Integer get_integer_field(lua_State *L, const char *name)
-{
-    lua_getfield(L, 1, name);
-    lua_Integer value = luaL_checkinteger(L, -1);
-    lua_pop(L, 1);
-    return value;
-}
-
-static bool get_boolean_field(lua_State *L, const char *name)
-{
-    lua_getfield(L, 1, name);
-    bool value = lua_toboolean(L, -1);
-    lua_pop(L, 1);
-    return value;
-}
-
-/* Returns a string option, or NULL. The result is valid until the table changes. */
-static const char *get_string_option(lua_State *L, const char *name)
-{
-    lua_getfield(L, 1, name);
-    const char *text = luaL_optstring(L, -1, NULL);
-    lua_pop(L, 1);
-    return text;
-}
-
-static void *get_pointer_field(lua_State *L, const char *name)
-{
-    lua_getfield(L, 1, name);
-    void *pointer = lua_touserdata(L, -1);
-    luaL_argcheck(L, pointer, 1, name);
-    lua_pop(L, 1);
-    return pointer;
-}
-
-static int ref_function(lua_State *L, const char *name)
-{
-    if (lua_getfield(L, 1, name) != LUA_TFUNCTION)
-        luaL_error(L, "the callback %s must be a function", name);
-    return luaL_ref(L, LUA_REGISTRYINDEX);
-}
 
 /* open(options): returns a server, or nil, a message and the name of the error. */
 static int open_server(lua_State *L)
 {
     struct myco_err err = {0};
-    struct redis_options options = {.host = get_string_option(L, "host"),
-        .port = (int)get_integer_field(L, "port"),
-        .certificate = get_string_option(L, "certificate"),
-        .key = get_string_option(L, "key"),
-        .client_ca = get_string_option(L, "clients"),
-        .connections_max = (unsigned)get_integer_field(L, "connections"),
-        .database_count = (unsigned)get_integer_field(L, "databases"),
-        .is_cluster = get_boolean_field(L, "cluster"),
-        .delays_batches = get_boolean_field(L, "gather"),
-        .value_size_max = (unsigned)get_integer_field(L, "value"),
-        .primary_wait_ms = (unsigned)get_integer_field(L, "timeout"),
-        .send_timeout_ms = (unsigned)get_integer_field(L, "patience"),
-        .unsent_bytes_max = myco_clamp_size(get_integer_field(L, "unread"))};
+    struct redis_options options = {.host = module_string_option(L, "host"),
+        .port = (int)module_integer_option(L, "port"),
+        .certificate = module_string_option(L, "certificate"),
+        .key = module_string_option(L, "key"),
+        .client_ca = module_string_option(L, "clients"),
+        .connections_max = (unsigned)module_integer_option(L, "connections"),
+        .database_count = (unsigned)module_integer_option(L, "databases"),
+        .is_cluster = listener_boolean_field(L, 1, "cluster"),
+        .delays_batches = listener_boolean_field(L, 1, "gather"),
+        .value_size_max = (unsigned)module_integer_option(L, "value"),
+        .primary_wait_ms = (unsigned)module_integer_option(L, "timeout"),
+        .send_timeout_ms = (unsigned)module_integer_option(L, "patience"),
+        .unsent_bytes_max = myco_clamp_size(module_integer_option(L, "unread"))};
     luaL_argcheck(
         L, options.database_count && options.database_count <= REDIS_DATABASES_MAX, 1, "databases");
-    const struct myco_module_calls *calls = get_pointer_field(L, "calls");
-    struct myco *node = get_pointer_field(L, "node");
-    uv_loop_t *loop = get_pointer_field(L, "loop");
-    struct lua_server initial = {.on_command = ref_function(L, "on_command"),
-        .on_open = ref_function(L, "on_open"),
-        .on_closed = ref_function(L, "on_closed"),
-        .on_error = ref_function(L, "on_trouble")};
-    struct lua_server **userdata = lua_newuserdatauv(L, sizeof *userdata, 0);
-    *userdata = NULL;
-    luaL_setmetatable(L, SERVER_METATABLE);
-    struct lua_server *binding = myco_memdup(&initial, sizeof initial);
-    lua_rawgeti(L, LUA_REGISTRYINDEX, LUA_RIDX_MAINTHREAD);
-    binding->L = lua_tothread(L, -1);
-    lua_pop(L, 1);
-    struct redis_lua_callbacks lua_callbacks = {
-        .on_command = on_command, .on_open = on_open, .on_closed = on_closed, .data = binding};
-    binding->server = redis_server_open(node, loop, calls, &options, &lua_callbacks, &err);
-    if (binding->server) {
-        *userdata = binding;
-        binding->server->allows_remote = get_boolean_field(L, "everybody");
-        return 1;
-    }
-    myco_free(binding);
-    lua_pushnil(L);
-    lua_pushstring(L, err.message);
-    lua_pushstring(L, calls->errname(err.code));
-    return 3;
+    const struct myco_module_calls *calls = listener_pointer_option(L, "calls");
+    struct myco *node = listener_pointer_option(L, "node");
+    uv_loop_t *loop = listener_pointer_option(L, "loop");
+    struct lua_server initial = {.on_command = listener_callback_option(L, "on_command"),
+        .on_open = listener_callback_option(L, "on_open")};
+    struct lua_server *binding =
+        listener_binding_new(L, SERVER_METATABLE, &initial.base, sizeof initial);
+    struct redis_lua_callbacks lua_callbacks = {.on_command = on_command,
+        .on_open = on_open,
+        .on_closed = listener_binding_on_closed,
+        .data = binding};
+    struct redis_server *server =
+        redis_server_open(node, loop, calls, &options, &lua_callbacks, &err);
+    if (server) server->allows_remote = listener_boolean_field(L, 1, "everybody");
+    binding->base.server = server;
+    return listener_binding_return(L, &binding->base, calls, &err);
 }
 
 /* drain(): starts no further commands, and closes the connections that have no reply pending.
@@ -205,22 +115,17 @@ static int drain_server(lua_State *L)
 /* close(): starts closing the server. on_closed is called when it has finished. */
 static int close_server(lua_State *L)
 {
-    struct lua_server **userdata = luaL_checkudata(L, 1, SERVER_METATABLE), *binding = *userdata;
-    if (binding && binding->server) redis_server_close(binding->server);
-    if (binding) binding->server = NULL;
+    struct listener_binding *binding = listener_open_binding(L, SERVER_METATABLE);
+    if (!binding) return 0;
+    redis_server_close(binding->server);
+    binding->server = NULL;
     return 0;
 }
 
-/* __gc: closes the server without calling on_closed, because the Lua state may be gone by then. */
 static int gc_server(lua_State *L)
 {
-    struct lua_server **userdata = luaL_checkudata(L, 1, SERVER_METATABLE), *binding = *userdata;
     close_server(L);
-    *userdata = NULL;
-    if (binding && binding->is_closed)
-        myco_free(binding);
-    else if (binding)
-        binding->L = NULL;
+    listener_binding_collect(L, SERVER_METATABLE);
     return 0;
 }
 
@@ -532,7 +437,8 @@ struct lua_request {
 
 static void free_request(struct lua_request *request)
 {
-    if (request->binding->L) luaL_unref(request->binding->L, LUA_REGISTRYINDEX, request->callback);
+    if (request->binding->base.L)
+        luaL_unref(request->binding->base.L, LUA_REGISTRYINDEX, request->callback);
     redis_server_unref(request->server);
     myco_buf_free(&request->replies);
     myco_free(request);
@@ -541,7 +447,7 @@ static void free_request(struct lua_request *request)
 static void on_replies(const struct myco_result *result, void *data)
 {
     struct lua_request *request = data;
-    lua_State *L = request->binding->L;
+    lua_State *L = request->binding->base.L;
     request->has_reply = true;
     if (result->status && result->status != MYCO_EFENCED) /* After SWAPDB (EFENCED), return "". */
         myco_resp_error(&request->replies, "ERR %s", result->message);
@@ -551,7 +457,7 @@ static void on_replies(const struct myco_result *result, void *data)
     if (L) {
         lua_rawgeti(L, LUA_REGISTRYINDEX, request->callback);
         lua_pushlstring(L, (const char *)request->replies.data, request->replies.size);
-        call_protected(request->binding, 1);
+        listener_call_lua(&request->binding->base, 1);
     }
     free_request(request);
 }

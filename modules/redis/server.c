@@ -6,16 +6,10 @@
 #include "base/descriptors.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "listener/address.h"
 
 #define LISTEN_BACKLOG         511
 #define IDLE_CHECK_INTERVAL_MS 1000
-
-static int status_from_uv(int error)
-{
-    return error == UV_EADDRINUSE ? MYCO_EADDRINUSE
-           : error == UV_EACCES   ? MYCO_EDENIED
-                                  : MYCO_EINVAL;
-}
 
 void redis_server_unref(struct redis_server *server)
 {
@@ -83,35 +77,12 @@ void redis_server_start_check_timer(struct redis_server *server)
             IDLE_CHECK_INTERVAL_MS);
 }
 
-static int parse_address(
-    const struct redis_options *options, struct sockaddr_storage *address, struct myco_err *err)
-{
-    int rc = uv_ip4_addr(options->host, options->port, (struct sockaddr_in *)address);
-    if (rc) rc = uv_ip6_addr(options->host, options->port, (struct sockaddr_in6 *)address);
-    return rc ? myco_err(err, MYCO_EINVAL,
-                    "cannot listen on '%s': the host must be a numeric IP address", options->host)
-              : 0;
-}
-
-void redis_format_address(const struct sockaddr_storage *address, char *text, size_t text_size)
-{
-    char host[INET6_ADDRSTRLEN] = "";
-    bool is_ipv6 = address->ss_family == AF_INET6;
-    if (is_ipv6)
-        uv_ip6_name((const struct sockaddr_in6 *)address, host, sizeof host);
-    else
-        uv_ip4_name((const struct sockaddr_in *)address, host, sizeof host);
-    int port = ntohs(is_ipv6 ? ((const struct sockaddr_in6 *)address)->sin6_port
-                             : ((const struct sockaddr_in *)address)->sin_port);
-    snprintf(text, text_size, is_ipv6 ? "[%s]:%d" : "%s:%d", host, port);
-}
-
 void redis_local_address(const uv_tcp_t *socket, char *text, size_t text_size)
 {
     struct sockaddr_storage bound;
     int address_size = sizeof bound;
     if (uv_tcp_getsockname(socket, (struct sockaddr *)&bound, &address_size)) return;
-    redis_format_address(&bound, text, text_size);
+    listener_format_address(&bound, text, text_size);
 }
 
 static int start_listening(
@@ -120,9 +91,7 @@ static int start_listening(
     int rc = uv_tcp_bind(&server->socket, (const struct sockaddr *)address, 0);
     if (rc == 0)
         rc = myco_os_listen(&server->acceptor, &server->socket, LISTEN_BACKLOG, on_connection);
-    if (rc)
-        return myco_err(err, status_from_uv(rc), "cannot listen on %s port %d: %s",
-            server->options.host, server->options.port, uv_strerror(rc));
+    if (rc) return listener_listen_error(rc, server->options.host, server->options.port, err);
     redis_local_address(&server->socket, server->address, sizeof server->address);
     server->options.host = NULL; /* The string was borrowed. */
     return 0;
@@ -134,7 +103,7 @@ struct redis_server *redis_server_open(struct myco *node, uv_loop_t *loop,
 {
     struct sockaddr_storage address;
     struct listener_tls *tls = NULL;
-    if (parse_address(options, &address, err)) return NULL;
+    if (listener_parse_address(options->host, options->port, &address, err)) return NULL;
     if (options->certificate &&
         !(tls = listener_tls_new(options->certificate, options->key, options->client_ca, err)))
         return NULL;

@@ -355,7 +355,6 @@ void redis_server_set_septum(struct redis_server *server, unsigned database,
     struct myco_septum *septum, int status, const char *reason);
 struct redis_connection *redis_find_connection(struct redis_server *server, uint64_t id);
 /* These two functions format an address, or a socket's local address, as HOST:PORT. */
-void redis_format_address(const struct sockaddr_storage *address, char *text, size_t text_size);
 void redis_local_address(const uv_tcp_t *socket, char *text, size_t text_size);
 void redis_server_unref(struct redis_server *server);
 void redis_server_start_check_timer(

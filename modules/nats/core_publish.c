@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "base/slice.h"
 #include "nats/fast_publish.h"
 #include "nats/nats.h"
 #include "stream/subjects.h"
@@ -62,20 +63,12 @@ void nats_forward_to_lua(struct nats_client *client, const struct myco_msg *msg)
     client->server->events.request(client, msg, client->server->events.data);
 }
 
-static struct myco_slice copy_bytes_and_advance(char **cursor, struct myco_slice from)
-{
-    struct myco_slice copy = myco_bytes(*cursor, from.size);
-    if (from.size) memcpy(*cursor, from.data, from.size);
-    *cursor += from.size;
-    return copy;
-}
-
 void nats_copy_request(struct myco_msg *copy, char *bytes, const struct myco_msg *msg)
 {
-    copy->subject = copy_bytes_and_advance(&bytes, msg->subject);
-    copy->reply = copy_bytes_and_advance(&bytes, msg->reply);
-    copy->headers = copy_bytes_and_advance(&bytes, msg->headers);
-    copy->data = copy_bytes_and_advance(&bytes, msg->data);
+    copy->subject = myco__bytes_copy(&bytes, msg->subject);
+    copy->reply = myco__bytes_copy(&bytes, msg->reply);
+    copy->headers = myco__bytes_copy(&bytes, msg->headers);
+    copy->data = myco__bytes_copy(&bytes, msg->data);
 }
 
 /* A publish that is waiting for capacity on the bus. */

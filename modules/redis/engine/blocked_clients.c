@@ -243,7 +243,7 @@ static bool should_hide_wrongtype(
     struct redis_run *run, const struct request *blocked, struct myco_slice reply)
 {
     if (!blocked->has_waited || blocked->command == REDIS_DO_xreadgroup ||
-        redis_compare_bytes(reply, myco_str("-" REDIS_WRONGTYPE "\r\n")) != 0)
+        myco_key_compare(reply, myco_str("-" REDIS_WRONGTYPE "\r\n")) != 0)
         return false;
     for (uint32_t i = 0; i < blocked->source_key_count; i++) {
         struct waiter waiter = redis_waiter_for(blocked, i);

@@ -62,7 +62,7 @@ bool redis_waiters_wait_for_same_data(const struct waiter *a, const struct waite
 {
     return a->want == b->want && a->type == b->type &&
            stream_id_compare(a->after_id, b->after_id) == 0 &&
-           redis_compare_bytes(a->consumer_group, b->consumer_group) == 0;
+           myco_key_compare(a->consumer_group, b->consumer_group) == 0;
 }
 
 static uint64_t count_unread(struct stream *stream, const struct waiter *waiter)
@@ -97,6 +97,6 @@ bool redis_waiter_conflicts(const struct waiter *waiter, const struct request *r
     if (waiter->type != MYCO_TYPE_STREAM) return true;
     if (request->ticket)
         return request->command == REDIS_DO_xreadgroup && waiter->want == WANTS_FOR_GROUP &&
-               redis_compare_bytes(request->consumer_group, waiter->consumer_group) == 0;
+               myco_key_compare(request->consumer_group, waiter->consumer_group) == 0;
     return waiter->want == WANTS_FOR_GROUP || redis_specs[request->command].flags & REDIS_WRITE;
 }

@@ -301,7 +301,7 @@ bool redis_put_entry(struct redis_call *call, struct myco_slice key, struct myco
     struct myco_buf edits = {0};
     struct myco_write write = {.key = key, .expires_ms = expires_ms};
     if (!entry->container) return redis_put(call, key, entry->value, expires_ms);
-    if (redis_compare_bytes(key, source_key) != 0)
+    if (myco_key_compare(key, source_key) != 0)
         return copy_container(call, write, source_key, entry->container);
     myco_edits_begin(&edits, entry->container->type);
     if (!redis_apply_edits(call, key, &edits, &result)) return false;

@@ -148,13 +148,6 @@ void redis_put_score(struct myco_buf *edits, struct myco_slice member, double sc
     myco_edit_put(edits, &element);
 }
 
-int redis_compare_bytes(struct myco_slice a, struct myco_slice b)
-{
-    size_t common_size = a.size < b.size ? a.size : b.size;
-    int order = common_size ? memcmp(a.data, b.data, common_size) : 0;
-    return order ? order : (a.size > b.size) - (a.size < b.size);
-}
-
 void redis_reply_score(const struct redis_call *call, double score)
 {
     char text[40];

@@ -29,7 +29,6 @@ bool redis_replace_container(struct redis_call *call, struct myco_slice key, str
 struct myco_buf redis_begin_replacing_edits(enum myco_type type);
 void redis_store_result(struct redis_call *call, struct myco_slice key, struct myco_buf *edits);
 void redis_put_score(struct myco_buf *edits, struct myco_slice member, double score);
-int redis_compare_bytes(struct myco_slice a, struct myco_slice b); /* bytewise, like memcmp() */
 /* Returns a key's container with the uncommitted edits of this batch of commands applied. */
 const struct myco_container *redis_pending_container(
     struct redis_run *run, const struct myco_write *write);

@@ -33,6 +33,25 @@ bool redis_parse_time_option(struct myco_slice word, unsigned *time_flags)
     return false;
 }
 
+unsigned redis_command_time_flags(enum redis_command command)
+{
+    static const uint8_t flags[REDIS_COMMAND_COUNT] = {
+        [REDIS_DO_expire] = REDIS_SECONDS,
+        [REDIS_DO_expireat] = REDIS_SECONDS | REDIS_ABSOLUTE,
+        [REDIS_DO_pexpireat] = REDIS_ABSOLUTE,
+        [REDIS_DO_ttl] = REDIS_SECONDS,
+        [REDIS_DO_expiretime] = REDIS_SECONDS | REDIS_ABSOLUTE,
+        [REDIS_DO_pexpiretime] = REDIS_ABSOLUTE,
+        [REDIS_DO_hexpire] = REDIS_SECONDS,
+        [REDIS_DO_hexpireat] = REDIS_SECONDS | REDIS_ABSOLUTE,
+        [REDIS_DO_hpexpireat] = REDIS_ABSOLUTE,
+        [REDIS_DO_httl] = REDIS_SECONDS,
+        [REDIS_DO_hexpiretime] = REDIS_SECONDS | REDIS_ABSOLUTE,
+        [REDIS_DO_hpexpiretime] = REDIS_ABSOLUTE,
+    };
+    return flags[command];
+}
+
 enum expiry_condition { IF_NO_TTL = 1, IF_HAS_TTL = 2, IF_LATER = 4, IF_EARLIER = 8 };
 
 bool redis_read_expiry_conditions(const struct redis_call *call, uint32_t end, unsigned *conditions)
@@ -69,8 +88,9 @@ bool redis_expiry_conditions_hold(unsigned conditions, uint64_t old_ms, uint64_t
     return !(conditions & IF_EARLIER && old_ms && new_ms >= old_ms);
 }
 
-static void expire_key(struct redis_call *call, unsigned time_flags)
+void redis_do_expire(struct redis_call *call)
 {
+    unsigned time_flags = redis_command_time_flags(call->command);
     struct redis_run *run = call->run;
     struct redis_entry entry;
     uint64_t expires_ms;
@@ -84,26 +104,6 @@ static void expire_key(struct redis_call *call, unsigned time_flags)
     myco_resp_integer(call->out, sets_expiry);
 }
 
-void redis_do_expire(struct redis_call *call)
-{
-    expire_key(call, REDIS_SECONDS);
-}
-
-void redis_do_pexpire(struct redis_call *call)
-{
-    expire_key(call, 0);
-}
-
-void redis_do_expireat(struct redis_call *call)
-{
-    expire_key(call, REDIS_SECONDS | REDIS_ABSOLUTE);
-}
-
-void redis_do_pexpireat(struct redis_call *call)
-{
-    expire_key(call, REDIS_ABSOLUTE);
-}
-
 void redis_do_persist(struct redis_call *call)
 {
     struct redis_entry entry;
@@ -112,8 +112,9 @@ void redis_do_persist(struct redis_call *call)
     myco_resp_integer(call->out, has_expiry);
 }
 
-static void reply_ttl(struct redis_call *call, unsigned time_flags)
+void redis_do_ttl(struct redis_call *call)
 {
+    unsigned time_flags = redis_command_time_flags(call->command);
     struct redis_entry entry;
     bool exists = redis_lookup(call->run, call->arguments[1], &entry);
     if (!exists || !entry.expires_ms) {
@@ -123,24 +124,4 @@ static void reply_ttl(struct redis_call *call, unsigned time_flags)
     uint64_t reply_time = entry.expires_ms - (time_flags & REDIS_ABSOLUTE ? 0 : call->run->now_ms);
     if (time_flags & REDIS_SECONDS) reply_time = (reply_time + 500) / 1000;
     myco_resp_integer(call->out, (int64_t)reply_time);
-}
-
-void redis_do_ttl(struct redis_call *call)
-{
-    reply_ttl(call, REDIS_SECONDS);
-}
-
-void redis_do_pttl(struct redis_call *call)
-{
-    reply_ttl(call, 0);
-}
-
-void redis_do_expiretime(struct redis_call *call)
-{
-    reply_ttl(call, REDIS_SECONDS | REDIS_ABSOLUTE);
-}
-
-void redis_do_pexpiretime(struct redis_call *call)
-{
-    reply_ttl(call, REDIS_ABSOLUTE);
 }

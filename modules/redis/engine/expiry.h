@@ -12,6 +12,8 @@ bool redis_read_time(const struct redis_call *call, uint32_t argument, unsigned 
     bool must_be_positive, uint64_t *expires_ms);
 /* Converts EX, PX, EXAT or PXAT to redis_time_flag flags. Returns false for any other word. */
 bool redis_parse_time_option(struct myco_slice word, unsigned *time_flags);
+/* Returns how a command of the EXPIRE, TTL, HEXPIRE or HTTL family denotes its time. */
+unsigned redis_command_time_flags(enum redis_command command);
 /* Parses NX, XX, GT and LT between the time and `end`. Returns false after an error reply. */
 bool redis_read_expiry_conditions(
     const struct redis_call *call, uint32_t end, unsigned *conditions);

@@ -209,33 +209,14 @@ static void change_field_expiries(struct request *request, bool returns_values)
 }
 
 /* Runs the HEXPIRE family: KEY time [NX | XX | GT | LT] FIELDS numfields field… */
-static void expire_fields(struct redis_call *call, unsigned time_unit)
+void redis_do_hexpire(struct redis_call *call)
 {
+    unsigned time_unit = redis_command_time_flags(call->command);
     struct request request = {.call = call, .time_arg_index = 2, .time_unit = time_unit};
     if (find_fields_keyword(&request, 3) &&
         redis_read_expiry_conditions(call, request.fields_index, &request.conditions) &&
         read_numfields(&request, 1, ERR_NUMFIELDS) && parse_expiry(&request) && open_hash(&request))
         change_field_expiries(&request, false);
-}
-
-void redis_do_hexpire(struct redis_call *call)
-{
-    expire_fields(call, REDIS_SECONDS);
-}
-
-void redis_do_hpexpire(struct redis_call *call)
-{
-    expire_fields(call, 0);
-}
-
-void redis_do_hexpireat(struct redis_call *call)
-{
-    expire_fields(call, REDIS_SECONDS | REDIS_ABSOLUTE);
-}
-
-void redis_do_hpexpireat(struct redis_call *call)
-{
-    expire_fields(call, REDIS_ABSOLUTE);
 }
 
 void redis_do_hpersist(struct redis_call *call)
@@ -326,32 +307,13 @@ static int64_t field_ttl_reply_value(const struct request *request, struct myco_
 }
 
 /* Runs the HTTL family: KEY FIELDS numfields field… */
-static void reply_ttls(struct redis_call *call, unsigned time_unit)
+void redis_do_httl(struct redis_call *call)
 {
+    unsigned time_unit = redis_command_time_flags(call->command);
     struct request request = {.call = call, .fields_index = 2, .time_unit = time_unit};
     if (!read_numfields(&request, 1, REDIS_ERR_SYNTAX) || !open_hash(&request)) return;
     myco_resp_array(call->out, request.field_count);
     for (uint32_t i = request.first_field; i < call->argc && redis_charge_argument_search(call, i);
          i++)
         myco_resp_integer(call->out, field_ttl_reply_value(&request, call->arguments[i]));
-}
-
-void redis_do_httl(struct redis_call *call)
-{
-    reply_ttls(call, REDIS_SECONDS);
-}
-
-void redis_do_hpttl(struct redis_call *call)
-{
-    reply_ttls(call, 0);
-}
-
-void redis_do_hexpiretime(struct redis_call *call)
-{
-    reply_ttls(call, REDIS_SECONDS | REDIS_ABSOLUTE);
-}
-
-void redis_do_hpexpiretime(struct redis_call *call)
-{
-    reply_ttls(call, REDIS_ABSOLUTE);
 }

@@ -177,7 +177,7 @@ void redis_emit_keyspace_events(const struct redis_call *call)
     bool notifies_target_first =
         event.class == 'l'; /* For LMOVE, the push event precedes the pop. */
     if (notifies_target_first && event.other_name &&
-        redis_compare_bytes(call->arguments[1], call->arguments[2]) == 0)
+        myco_key_compare(call->arguments[1], call->arguments[2]) == 0)
         redis_notify(call->run, event.class, event.other_name, call->arguments[2]);
     emit_write_events(call, &event, !notifies_target_first);
     emit_write_events(call, &event, notifies_target_first);

@@ -356,7 +356,7 @@ static void move_element(struct redis_call *call, bool from_last, bool to_last)
     struct myco_slice value = {value_copy, element.value.size};
     /* To rotate a one-element list, overwrite the element: an emptied list would lose its TTL. */
     bool in_place =
-        redis_count(from) == 1 && redis_compare_bytes(call->arguments[1], call->arguments[2]) == 0;
+        redis_count(from) == 1 && myco_key_compare(call->arguments[1], call->arguments[2]) == 0;
     if (!in_place && !remove_values(call, from_last ? (int64_t)redis_count(from) - 1 : 0, 1))
         return;
     myco_edits_begin(&edits, MYCO_TYPE_LIST);

@@ -12,7 +12,7 @@ static bool has_field(
 {
     struct myco_slice value;
     return redis_hash_find(run, hash, field->name, &value) &&
-           redis_compare_bytes(value, field->value) == 0 &&
+           myco_key_compare(value, field->value) == 0 &&
            myco_hash_field_expiry(hash, field->name) == field->number;
 }
 

@@ -4,6 +4,7 @@
 #pragma once
 
 #include "base/mem.h"
+#include "base/slice.h"
 #include "redis/engine/command_table.h"
 #include "redis/engine/imports.h"
 #include "redis/engine/keyspace.h"
@@ -83,11 +84,23 @@ bool redis_add_float(struct redis_call *call, const struct myco_slice *current,
 #define redis_do_copy_to              redis_do_restore
 #define redis_do_eval_ro              redis_do_eval
 #define redis_do_evalsha_ro           redis_do_evalsha
+#define redis_do_expireat             redis_do_expire
+#define redis_do_expiretime           redis_do_ttl
 #define redis_do_fcall_ro             redis_do_fcall
 #define redis_do_georadius_ro         redis_do_georadius
 #define redis_do_georadiusbymember_ro redis_do_georadiusbymember
+#define redis_do_hexpireat            redis_do_hexpire
+#define redis_do_hexpiretime          redis_do_httl
+#define redis_do_hpexpire             redis_do_hexpire
+#define redis_do_hpexpireat           redis_do_hexpire
+#define redis_do_hpexpiretime         redis_do_httl
+#define redis_do_hpttl                redis_do_httl
 #define redis_do_move_from            redis_do_del
 #define redis_do_move_to              redis_do_restore
+#define redis_do_pexpire              redis_do_expire
+#define redis_do_pexpireat            redis_do_expire
+#define redis_do_pexpiretime          redis_do_ttl
+#define redis_do_pttl                 redis_do_ttl
 #define redis_do_sort_ro              redis_do_sort
 #define redis_do_substr               redis_do_getrange
 #define redis_do_unlink               redis_do_del

@@ -144,8 +144,7 @@ void redis_do_smove(struct redis_call *call)
     }
     if (!open_set(call, 2, &to)) return;
     bool is_member = has_member(from, member);
-    bool should_move =
-        is_member && redis_compare_bytes(call->arguments[1], call->arguments[2]) != 0;
+    bool should_move = is_member && myco_key_compare(call->arguments[1], call->arguments[2]) != 0;
     /* Do not write to a target that already has the member, as that would trigger a WATCH. */
     bool should_add = should_move && !has_member(to, member);
     if (should_move) {

@@ -109,7 +109,7 @@ static bool add_scored_members(
     bool is_member = false;
     for (uint32_t i = 0; i < pair_count; i++) {
         if (!redis_charge_bytes(call->run, REDIS_SEARCH_WORK, pairs[i].member->size)) break;
-        if (!i || redis_compare_bytes(*pairs[i].member, *pairs[i - 1].member) != 0)
+        if (!i || myco_key_compare(*pairs[i].member, *pairs[i - 1].member) != 0)
             is_member = find_member(sorted, *pairs[i].member, &old_score, NULL);
         bool adds = options & INCREMENT && is_member && !(options & IF_ABSENT); /* INCR: one pair */
         double score = adds ? old_score + pairs[i].score : pairs[i].score;
@@ -273,7 +273,7 @@ static bool find_lex_bound(
     while (low < high) {
         uint64_t middle = low + (high - low) / 2;
         myco_container_at(sorted, middle, &element);
-        int order = redis_compare_bytes(element.key, member);
+        int order = myco_key_compare(element.key, member);
         if (order < 0 || (order == 0 && skips_equal))
             low = middle + 1;
         else

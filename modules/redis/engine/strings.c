@@ -130,7 +130,7 @@ void redis_do_set(struct redis_call *call)
     if (options.if_equal && !redis_string_flatten(run, &entry)) return;
     bool rejected =
         (options.if_absent && exists) || (options.if_present && !exists) ||
-        (options.if_equal && !(exists && redis_compare_bytes(entry.value, *options.if_equal) == 0));
+        (options.if_equal && !(exists && myco_key_compare(entry.value, *options.if_equal) == 0));
     uint64_t expires_ms = options.has_time                 ? options.expires_ms
                           : options.keeps_expiry && exists ? redis_inherited_expiry(run, &entry)
                                                            : redis_default_expiry(run);

@@ -34,7 +34,7 @@ void redis_metered_append(
 int redis_metered_compare(struct redis_run *run, struct myco_slice a, struct myco_slice b)
 {
     run->work_units += (a.size < b.size ? a.size : b.size) / 128;
-    return redis_compare_bytes(a, b);
+    return myco_key_compare(a, b);
 }
 
 struct merge_sorter {

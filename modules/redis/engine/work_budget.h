@@ -49,7 +49,7 @@ typedef int redis_comparator(const void *a, const void *b, struct redis_run *run
 /* A stable sort. Returns false if the run must stop; the contents of `items` are then undefined. */
 bool redis_sort(
     struct redis_run *run, void *items, size_t count, size_t size, redis_comparator *compare);
-/* Like redis_compare_bytes(), but long strings count against the run's work budget. Never
+/* Like myco_key_compare(), but long strings count against the run's work budget. Never
  * yields. */
 int redis_metered_compare(struct redis_run *run, struct myco_slice a, struct myco_slice b);
 

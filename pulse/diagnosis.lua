@@ -92,21 +92,6 @@ local function apply(rules, facts, findings)
   end
 end
 
---- Returns the code of every rule, sorted.
----@return string[]
-function M.codes()
-  local codes, seen = {}, {}
-  for _, set in ipairs(M.rule_sets()) do
-    for _, rules in ipairs { set.node, set.cluster } do
-      for code in pairs(rules) do
-        if not seen[code] then codes[#codes + 1], seen[code] = code, true end
-      end
-    end
-  end
-  table.sort(codes)
-  return codes
-end
-
 --- Returns the findings, problems first, then sorted by node.
 ---@param facts pulse.facts
 ---@return pulse.finding[]

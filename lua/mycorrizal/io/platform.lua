@@ -15,10 +15,6 @@ M.is_windows = path == path.windows
 ---@type string
 M.name = M.is_windows and "windows" or uv.os_uname().sysname:lower():gsub("^darwin$", "macos")
 
---- The file that discards what is written to it.
----@type string
-M.NULL_DEVICE = M.is_windows and "NUL" or "/dev/null"
-
 -- ── Directories and files ──
 
 --- Returns the directory for temporary files.

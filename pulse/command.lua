@@ -54,13 +54,11 @@ local function read_content(path)
   return content
 end
 
-local function read_text(path)
+function M.read_text(path)
   local content <const>, message = read_content(path)
   if not content then return nil, message end
   return text_file.decode(content, path == "-" and "standard input" or path)
 end
-
-M.read_text = read_text
 
 --- Puts what files hold in the place of their paths. Those that are arguments are policies.
 local function read_files(definition, args, flags)
@@ -68,13 +66,13 @@ local function read_files(definition, args, flags)
     local path = argument.file and args[argument[1]]
     if path then
       local content, message = declare.built_in_policy(path)
-      if not content then content, message = read_text(path) end
+      if not content then content, message = M.read_text(path) end
       if not content then return nil, message end
       args[argument[1]] = (paths.name(path):match("(.+)%.lua$") or paths.name(path)) .. "\n" .. content
     end
     path = argument.definition and args[argument[1]]
     if path and files.exists(path) and not files.list(path) then
-      local content, message = read_text(path)
+      local content, message = M.read_text(path)
       if not content then return nil, message end
       args[argument[1]] = ("%s\n%s"):format(paths.name(path), content)
     end
@@ -84,7 +82,7 @@ local function read_files(definition, args, flags)
       if flags[flag.stdin] then return nil, ("--%s and --%s cannot be combined"):format(name, flag.stdin) end
       flags[flag.stdin], flags[name] = (read_content "-" or ""):gsub("\r?\n$", ""), nil
     elseif flag.lines and flags[name] then
-      local content, message = read_text(flags[name])
+      local content, message = M.read_text(flags[name])
       if not content then return nil, message end
       flags[name] = content
     elseif flag.file and flags[name] then

@@ -12,10 +12,6 @@ local repl <const> = require "pulse.repl"
 local scripts <const> = require "pulse.script"
 local tty <const> = require "mycorrizal.io.tty"
 
-local function usage_error(message)
-  return nil, command.wrong("", message)
-end
-
 local GLOBAL <const> = {
   connect = "--connect requires HOST:PORT or the path of a socket", token = "--token requires the path of a token file",
   color = "--color requires always, never or auto",
@@ -38,7 +34,7 @@ local function take_global(words)
     elseif not plain and GLOBAL[name] then
       if not value then at = at + 1 end
       value = value or words[at]
-      if not value then return usage_error(GLOBAL[name]) end
+      if not value then return nil, command.wrong("", GLOBAL[name]) end
       given[name] = value
     else
       rest[#rest + 1] = words[at]
@@ -93,11 +89,11 @@ local function run_lua(address, words, as_json)
   end
   local first = words[1]
   if first == "-i" or first == "--interactive" or not first and tty.is_terminal(0) then
-    if words[2] then return select(2, usage_error(first .. " takes no arguments")) end
+    if words[2] then return command.wrong("", first .. " takes no arguments") end
     return with_node(address, on_failure, repl.run, as_json)
   end
   if first == "-e" then
-    if #words ~= 2 then return select(2, usage_error("-e requires exactly one argument with Lua code")) end
+    if #words ~= 2 then return command.wrong("", "-e requires exactly one argument with Lua code") end
     return with_node(address, on_failure, scripts.run, { code = words[2] }, as_json)
   end
   local script, message = scripts.read(first or "-", { table.unpack(words, 2) })
@@ -126,7 +122,7 @@ end
 
 local function print_completion(shell)
   local script, message = completion.script(shell)
-  if not script then return select(2, usage_error(message)) end
+  if not script then return command.wrong("", message) end
   page.write_plain(script)
   return command.DONE
 end
@@ -137,7 +133,7 @@ local function main(...)
   if not words then return given end
   local readable, message = client.use_token(given.token)
   if readable and given.color then readable, message = paint.choose(given.color) end
-  if not readable then return select(2, usage_error(message)) end
+  if not readable then return command.wrong("", message) end
   local address = given.connect
   local first = words[1]
   local lua_words, as_json = take_json(words)
@@ -151,9 +147,9 @@ local function main(...)
     return command.DONE
   end
   if first == "--completion" then return print_completion(words[2]) end
-  if first == "--json" then return select(2, usage_error("--json must follow the command")) end
+  if first == "--json" then return command.wrong("", "--json must follow the command") end
   if first:match("^%-") then
-    return select(2, usage_error(line.unknown_name_error("option", first, OPTIONS)))
+    return command.wrong("", line.unknown_name_error("option", first, OPTIONS))
   end
   local parsed, status = command.parse(words)
   if not parsed then return status end

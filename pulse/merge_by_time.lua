@@ -3,6 +3,7 @@
 -- Each node is asked {op, from, follow}, and answers by parts {events}, then {all = true} once it told what there was;
 -- an event has at least {sequence, time_ms}. A node that went away is asked again, one that came is asked, too.
 
+local inspect <const> = require "mycorrizal.command.inspect_node"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
@@ -87,12 +88,6 @@ end
 
 -- ── All nodes ──
 
-local function members_of(client)
-  local reply, message, code = client:request({ op = "inspect", topic = "members" })
-  if not reply then return nil, message, code end
-  return reply.document
-end
-
 local function add_member(watch, member)
   local live = member.state == "alive" or member.state == "suspect"
   local node = watch.by_id[member.id]
@@ -118,7 +113,7 @@ local function first_node(watch)
   watch.nodes[1], watch.by_id[hello.node] = node, node
   if not watch.all then return true end
   local members
-  members, message, code = members_of(client)
+  members, message, code = inspect(client, "members")
   if not members then return nil, message, code end
   for _, member in ipairs(members) do
     if member.id ~= hello.node then add_member(watch, member) end
@@ -173,7 +168,7 @@ local function look_for_members(watch)
   while true do
     task.sleep(LOOK)
     for _, node in ipairs(watch.nodes) do
-      local members = node.client and members_of(node.client)
+      local members = node.client and inspect(node.client, "members")
       for _, member in ipairs(members or {}) do
         local new = add_member(watch, member)
         if new and new.admin ~= "" then table.insert(watch.tasks, task.spawn(follow_node, watch, new)) end

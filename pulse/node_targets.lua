@@ -1,5 +1,6 @@
 -- Which nodes an evaluation goes to: "@all …", "@n1,n2 …", "@leader:mycel …"; without "@" the node of the connection.
 
+local inspect <const> = require "mycorrizal.command.inspect_node"
 local json <const> = require "mycorrizal.json"
 local task <const> = require "mycorrizal.task"
 local variables <const> = require "pulse.repl_variables"
@@ -37,14 +38,8 @@ end
 
 -- ── Who ──
 
-local function inspect(self, topic, in_background)
-  local reply, message, code = self.client:request({ op = "inspect", topic = topic }, nil, in_background)
-  if not reply then return nil, message, code end
-  return reply.document
-end
-
 local function leader_of(self, name)
-  local list, message, code = inspect(self, "leaders")
+  local list, message, code = inspect(self.client, "leaders")
   if not list then return nil, message, code end
   for _, election in ipairs(list) do
     if election.subsystem == name then
@@ -79,7 +74,7 @@ end
 ---@return string? message
 ---@return string? code
 function Targets:find(who)
-  local members, message, code = inspect(self, "members")
+  local members, message, code = inspect(self.client, "members")
   if not members then return nil, message, code end
   table.sort(members, function(a, b) return a.name < b.name end)
   local found = {}
@@ -224,7 +219,7 @@ end
 local function watch_members(self, members, tasks)
   while true do
     task.sleep(WATCH_INTERVAL)
-    local running, current = {}, inspect(self, "members", true)
+    local running, current = {}, inspect(self.client, "members", true)
     for _, member in ipairs(current or {}) do running[member.id] = is_running(member) end
     for i, member in ipairs(current and members or {}) do
       if not member.self and not running[member.id] then tasks[i]:cancel() end

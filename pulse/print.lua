@@ -2,6 +2,7 @@
 
 local json <const> = require "mycorrizal.json"
 local show <const> = require "mycorrizal.util.pretty_print"
+local sorted_keys <const> = require "mycorrizal.util.sorted_keys"
 local text <const> = require "mycorrizal.text"
 local tty <const> = require "mycorrizal.io.tty"
 
@@ -82,12 +83,8 @@ end
 ---@param fields table
 ---@return string
 function M.fields(fields)
-  local names, width, lines = {}, 0, {}
-  for name in pairs(fields) do
-    names[#names + 1] = name
-    width = math.max(width, #name)
-  end
-  table.sort(names)
+  local names, width, lines = sorted_keys(fields), 0, {}
+  for _, name in ipairs(names) do width = math.max(width, #name) end
   for i, name in ipairs(names) do lines[i] = text.pad(name, width + 2) .. cell(fields[name]) end
   return table.concat(lines, "\n") .. "\n"
 end

@@ -74,8 +74,6 @@ function M.read_time(value)
   return math.tointeger(sign == "+" and ms - ahead or ms + ahead)
 end
 
-local DATE <const>, CLOCK <const> = "^(%d%d%d%d)-(%d%d)-(%d%d)", "^T(%d%d):(%d%d):(%d%d)Z$"
-
 --- Milliseconds since 1970 of "2026-12-24T10:00:00Z" or "2026-12-24", or of how long ago: "90m", "-90m"; nil, message,
 --- code when it is neither, or still to come.
 ---@param value string
@@ -86,17 +84,12 @@ local DATE <const>, CLOCK <const> = "^(%d%d%d%d)-(%d%d)-(%d%d)", "^T(%d%d):(%d%d
 function M.parse_time(value, now_ms)
   local ago_ms = value:find "%a$" and M.parse_duration((value:gsub("^%-", "")))
   if ago_ms then return math.max(0, now_ms - ago_ms) // 1 end
-  local year, month, day = value:match(DATE)
-  local clock <const> = #value == 10 and "T00:00:00Z" or value:sub(11):gsub("%.%d+Z$", "Z")
-  local hour, minute, second = clock:match(CLOCK)
-  if year and hour then
-    local days = days_of(tonumber(year), tonumber(month), tonumber(day))
-    local ms = ((days * 24 + tonumber(hour)) * 60 + tonumber(minute)) * 60000 + tonumber(second) * 1000
-    if M.show_time(ms) == ("%s-%s-%sT%s:%s:%sZ"):format(year, month, day, hour, minute, second) then
-      ms = ms + tonumber(((value:match "%.(%d+)Z$" or "") .. "000"):sub(1, 3))
-      if ms < now_ms + 1000 then return ms end
-      return nil, ("the time %s is in the future"):format(value), "EINVAL"
-    end
+  local whole_seconds <const> = #value == 10 and value .. "T00:00:00Z" or value:gsub("%.%d+Z$", "Z")
+  local ms = M.read_time(whole_seconds)
+  if ms and M.show_time(ms) == whole_seconds then -- This rejects other zones, and dates such as February 30.
+    ms = ms + tonumber(((value:match "%.(%d+)Z$" or "") .. "000"):sub(1, 3))
+    if ms < now_ms + 1000 then return ms end
+    return nil, ("the time %s is in the future"):format(value), "EINVAL"
   end
   return nil, ("'%s' is not a valid time: use a UTC time such as 2026-12-24T10:00:00Z, or an age such as 90m")
     :format(value), "EINVAL"

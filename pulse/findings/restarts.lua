@@ -1,14 +1,9 @@
 -- Rules of `pulse doctor` for shards that do not serve after a restart, because a disk may have lost writes.
 
+local sorted_keys <const> = require "mycorrizal.util.sorted_keys"
+
 ---@type pulse.rules
 local M <const> = { node = {}, cluster = {} }
-
-local function sorted_keys(set)
-  local keys = {}
-  for key in pairs(set) do keys[#keys + 1] = key end
-  table.sort(keys)
-  return keys
-end
 
 -- Replicas are compared after a restart. Returns a rule that reports the shards whose comparison is in `state`.
 ---@param state "waiting"|"incomplete"|"diverged"

@@ -5,6 +5,7 @@ local authorize <const> = require "mycorrizal.admin.authorize"
 local connection_pool <const> = require "mycorrizal.admin.connection_pool"
 local loop <const> = require "mycorrizal.io.loop"
 local requests <const> = require "mycorrizal.admin.requests"
+local run_on_node <const> = require "mycorrizal.command.run_on_node"
 
 local M <const> = {}
 
@@ -64,10 +65,7 @@ function LocalClient:run(definition, args, flags, is_local, on_item)
     result, message, code = definition.client(
       { client = self, now_ms = loop.now_ms, note = ignore, show = add_item, emit = add_item }, args, flags)
   else
-    local reply
-    reply, message, code = self:request({ op = "command", name = definition.name, args = args, flags = flags },
-      function(part) add_item(part.item) end)
-    result = reply and reply.result
+    result, message, code = run_on_node(self, { name = definition.name, args = args, flags = flags }, add_item)
   end
   if result and result.items then result.value = items end
   return result, message, code

@@ -48,13 +48,12 @@ local function user_list(context)
 end
 
 local function role_list(context)
-  local list, made = {}, context.node.access:list("role")
+  local made = context.node.access:list("role")
   for name, rights in pairs(access.built_in()) do
     if not made[name] or name == "admin" then made[name] = { document = { rights = rights, by = "-" } } end
   end
-  for _, row in ipairs(rows(made, "rights")) do list[#list + 1] = row end
   return {
-    value = list, columns = { "name", "rights", "by" },
+    value = rows(made, "rights"), columns = { "name", "rights", "by" },
     headings = { rights = "permissions", by = "changed_by" },
   }
 end

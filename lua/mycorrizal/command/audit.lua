@@ -1,6 +1,8 @@
 -- The command that looks at the audit log.
 
 local audit <const> = require "mycorrizal.admin.audit"
+local run_on_node <const> = require "mycorrizal.command.run_on_node"
+local sorted_keys <const> = require "mycorrizal.util.sorted_keys"
 local text <const> = require "mycorrizal.text"
 local loop <const> = require "mycorrizal.io.loop"
 
@@ -8,10 +10,8 @@ local LIMIT <const> = 50
 local HEADINGS <const> = { who = "user", what = "operation", on = "object" }
 
 local function describe(on)
-  local words, names = {}, {}
-  for name in pairs(on or {}) do names[#names + 1] = name end
-  table.sort(names)
-  for _, name in ipairs(names) do words[#words + 1] = ("%s=%s"):format(name, on[name]) end
+  local words = {}
+  for _, name in ipairs(sorted_keys(on)) do words[#words + 1] = ("%s=%s"):format(name, on[name]) end
   return table.concat(words, " ")
 end
 
@@ -97,9 +97,7 @@ local function ask(context, _, flags)
     return nil, "--verify checks one node's audit log, so it cannot be combined with --all", "EINVAL"
   end
   if flags.all then return merge(context.client, request) end
-  local reply, message, code = context.client:request(request)
-  if not reply then return nil, message, code end
-  return reply.result
+  return run_on_node(context.client, request)
 end
 
 ---@type myco.command[]

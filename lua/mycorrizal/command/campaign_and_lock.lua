@@ -5,6 +5,7 @@ local process <const> = require "mycorrizal.io.process"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local tty <const> = require "mycorrizal.io.tty"
+local wait_for_wake <const> = require "mycorrizal.util.wait_for_wake"
 
 local KILL_AFTER <const> = "5s" -- a program that goes on after the duty was lost, or after Ctrl-C
 local SIGNALS <const> = { sigint = 130, sigterm = 143, sighup = 129 }
@@ -12,16 +13,7 @@ local SIGNALS <const> = { sigint = 130, sigterm = 143, sighup = 129 }
 -- ── Waiting for one of several things ──
 
 local function wake(stage)
-  local callback = stage.callback
-  stage.callback = nil
-  if callback then callback() end
-end
-
-local function wait(stage)
-  task.await(function(callback)
-    stage.callback = callback
-    return true
-  end)
+  if stage.wake then stage.wake() end
 end
 
 local function after(stage, duration, fn)
@@ -76,12 +68,12 @@ end
 local function end_program(stage, program, signal)
   program:kill(signal)
   local ended = task.deadline(KILL_AFTER, function()
-    while not program.status do wait(stage) end
+    while not program.status do wait_for_wake(stage) end
     return true
   end)
   if ended then return end
   program:kill("sigkill")
-  while not program.status do wait(stage) end
+  while not program.status do wait_for_wake(stage) end
 end
 
 -- Runs the command; its exit status, or nil when what it runs under was lost first.
@@ -90,7 +82,7 @@ local function run_program(stage, argv)
     MYCO_ELECTION = stage.duty.name, MYCO_EPOCH = tostring(stage.duty.epoch), MYCO_NODE = stage.duty.leader,
   }, function() wake(stage) end)
   if not program then return nil, message, code end
-  while not program.status and stage.duty.held and not over(stage) do wait(stage) end
+  while not program.status and stage.duty.held and not over(stage) do wait_for_wake(stage) end
   if program.status then return program.status end
   say(stage)
   end_program(stage, program, stage.signal or "sigterm")
@@ -105,7 +97,7 @@ local function hold(stage, flags)
   if flags["for"] then
     after(stage, flags["for"], function() done = true end)
   end
-  while stage.duty.held and not done and not over(stage) do wait(stage) end
+  while stage.duty.held and not done and not over(stage) do wait_for_wake(stage) end
   return done and 0 or false
 end
 
@@ -130,7 +122,7 @@ local function stand(stage, flags)
     elseif stage.late and not stage.ever then
       return "late"
     else
-      wait(stage)
+      wait_for_wake(stage)
     end
     stage.ever = stage.ever or stage.held
   end
@@ -147,7 +139,7 @@ local function run(context, request, argv, flags)
   -- Withdrawn before pulse ends, so that whoever starts it again is not still a candidate from before.
   if not stage.failure then
     context.client:cancel()
-    while not stage.failure do wait(stage) end
+    while not stage.failure do wait_for_wake(stage) end
   end
   if status == "late" then
     return { items = true, missing = ("could not acquire %s within %g s"):format(

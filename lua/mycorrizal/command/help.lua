@@ -1,6 +1,7 @@
 -- Formats the usage line and the help text of a command.
 
 local manifests <const> = require "mycorrizal.modules.manifests"
+local sorted_keys <const> = require "mycorrizal.util.sorted_keys"
 local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
@@ -47,13 +48,6 @@ function M.format_columns(rows)
   return lines
 end
 
-local function flag_names(definition)
-  local names = {}
-  for name in pairs(definition.flags or {}) do names[#names + 1] = name end
-  table.sort(names)
-  return names
-end
-
 --- Returns the usage line, such as "get SEPTUM KEY [OPTION…]".
 ---@param definition myco.command
 ---@return string
@@ -88,7 +82,7 @@ function M.format_command_help(definition)
   local lines = { "usage: pulse " .. text.wrap(M.usage(definition), 13), "", text.wrap(definition.summary, 0) }
   if definition.doc then lines[#lines + 1] = text.wrap(definition.doc, 0) end
   local rows = M.argument_rows(definition)
-  for _, name in ipairs(flag_names(definition)) do
+  for _, name in ipairs(sorted_keys(definition.flags)) do
     local flag = definition.flags[name]
     rows[#rows + 1] = { "--" .. name .. (flag[1] and " " .. flag[1] or ""), flag[2] }
   end

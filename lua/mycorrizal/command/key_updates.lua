@@ -70,6 +70,9 @@ end
 local TTL <const> = {
   "TIME", "Expire the key after this duration: a number of seconds, or a value such as 10m or 30d.", duration = true,
 }
+local NEW_TTL <const> = {
+  "ttl", "New TTL, such as 30s, 10m or never. (default: the TTL of the septum)", optional = true, lifetime = true,
+}
 
 ---@type myco.command[]
 return {
@@ -99,30 +102,14 @@ return {
   {
     name = "touch", summary = "Prints the value of a key and resets its TTL.",
     doc = "The TTL (time to live) counts from now.",
-    args = {
-      { "septum" },
-      { "key" },
-      {
-        "ttl",
-        "New TTL, such as 30s, 10m or never. (default: the TTL of the septum)",
-        optional = true, lifetime = true,
-      },
-    },
+    args = { { "septum" }, { "key" }, NEW_TTL },
     flags = { json = JSON, fence = FENCE },
     missing = "the key does not exist", run = on_septum(touch),
   },
   {
     name = "expire", summary = "Sets the TTL of a key.",
     doc = "The TTL (time to live) counts from now.",
-    args = {
-      { "septum" },
-      { "key" },
-      {
-        "ttl",
-        "New TTL, such as 30s, 10m or never. (default: the TTL of the septum)",
-        optional = true, lifetime = true,
-      },
-    },
+    args = { { "septum" }, { "key" }, NEW_TTL },
     flags = { json = JSON, fence = FENCE },
     missing = "the key does not exist", run = on_septum(expire),
   },

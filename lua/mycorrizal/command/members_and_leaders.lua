@@ -1,5 +1,6 @@
 -- Commands about who is there and who decides: members, leaders, voters.
 
+local inspect <const> = require "mycorrizal.command.inspect_node"
 local text <const> = require "mycorrizal.text"
 
 local JSON <const> = require("mycorrizal.command.flags").json
@@ -62,12 +63,6 @@ local function leaders(context)
 end
 
 -- ── Voters: the leader knows how far each of them is ──
-
-local function inspect(client, topic)
-  local reply, message, code = client:request({ op = "inspect", topic = topic })
-  if not reply then return nil, message, code end
-  return reply.document
-end
 
 -- What the leader says, when it can be reached; nil when not.
 local function ask_leader(context, document)

@@ -307,7 +307,10 @@ end
 
 local AUTHOR <const> = { "NAME", "Author to record in the policy history. (default: your account name)" }
 local REASON <const> = { "TEXT", "Reason to record in the policy history." }
-local OPTIONS <const> = { "options", "Policy options, each in the form NAME=VALUE.", optional = true, rest = true }
+local FILE_AND_OPTIONS <const> = {
+  { "file", "Policy file, or KIND/NAME of a built-in policy, such as placement/weighted.", file = true },
+  { "options", "Policy options, each in the form NAME=VALUE.", optional = true, rest = true },
+}
 local SETTING <const> = "Example with an option:\n  "
 
 ---@type myco.command[]
@@ -347,10 +350,7 @@ return {
     name = "policy check", summary = "Validates a policy file and runs its examples, without applying it.",
     doc = "The command does not need a running node.\n"
       .. SETTING .. "pulse policy check persistence/scheduled cron='0 4 * * *'",
-    args = {
-      { "file", "Policy file, or KIND/NAME of a built-in policy, such as placement/weighted.", file = true },
-      OPTIONS,
-    },
+    args = FILE_AND_OPTIONS,
     flags = { json = JSON }, prepare = set_options, run = check,
     alone = true,
   },
@@ -364,19 +364,13 @@ return {
       .. "which new workflow versions would be deployed further or rolled back. For a sharding policy, it shows how "
       .. "the keys of each septum would be distributed. For a persistence policy, it shows when each durable septum "
       .. "would be uploaded. For a topics policy, it shows the declared streams.",
-    args = {
-      { "file", "Policy file, or KIND/NAME of a built-in policy, such as placement/weighted.", file = true },
-      OPTIONS,
-    },
+    args = FILE_AND_OPTIONS,
     flags = { json = JSON }, prepare = set_options, run = try,
   },
   {
     name = "policy apply", summary = "Validates a policy and applies it to the whole cluster.",
     doc = SETTING .. "pulse policy apply persistence/scheduled cron='0 4 * * *'",
-    args = {
-      { "file", "Policy file, or KIND/NAME of a built-in policy, such as placement/weighted.", file = true },
-      OPTIONS,
-    },
+    args = FILE_AND_OPTIONS,
     prepare = set_options, preview = preview_if_risky, run = apply,
     flags = {
       json = JSON, author = AUTHOR, reason = REASON, ["if-version"] = IF_VERSION,

@@ -1,5 +1,6 @@
 -- pulse transfer: the lead of something goes to a node that the operator names.
 
+local inspect <const> = require "mycorrizal.command.inspect_node"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 
@@ -9,12 +10,6 @@ local TIMEOUT <const> = "10s"
 local RENEW_MS <const> = 1000
 -- These errors mean that a transfer or an election is still in progress.
 local IN_TRANSITION <const> = { EBUSY = true, ENOTLEADER = true, EUNAVAILABLE = true }
-
-local function inspect(client, topic)
-  local reply, message, code = client:request({ op = "inspect", topic = topic })
-  if not reply then return nil, message, code end
-  return reply.document
-end
 
 local function election(client, name)
   local list, message, code = inspect(client, "leaders")

@@ -7,6 +7,7 @@
 local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
 local session_resources <const> = require "mycorrizal.util.session_resources"
+local subject_matches <const> = require "mycorrizal.util.subject_matches"
 local subscriptions <const> = require "mycorrizal.cytoplasm.subscription"
 local task <const> = require "mycorrizal.task"
 
@@ -65,16 +66,6 @@ function Handover:take(node, subject, group)
   end
 end
 
-local function matches(pattern, subject)
-  local next_token <const> = subject:gmatch "[^.]+"
-  for wanted in pattern:gmatch "[^.]+" do
-    local token <const> = next_token()
-    if token and wanted == ">" then return true end
-    if not token or wanted ~= "*" and wanted ~= token then return false end
-  end
-  return next_token() == nil
-end
-
 local function count_own_request(list, change)
   for _, subscription in ipairs(list) do
     subscription.own_requests = subscription.own_requests + change
@@ -90,7 +81,7 @@ local Admission <const> = { __close = function(list) count_own_request(list, -1)
 function Handover:admit_request(subject)
   local list <const> = {}
   for _, subscription in ipairs(self.paused) do
-    if matches(subscription.subject, subject) then list[#list + 1] = subscription end
+    if subject_matches(subscription.subject, subject) then list[#list + 1] = subscription end
   end
   count_own_request(list, 1)
   return setmetatable(list, Admission)

@@ -28,6 +28,13 @@ function M.ask(node, fields)
   return task.await(core.schedule, node.handle, fields)
 end
 
+--- Like ask(), but returns true instead of the reply.
+function M.change(node, fields)
+  local reply, message, code = M.ask(node, fields)
+  if not reply then return nil, message, code end
+  return true
+end
+
 --- The same for a list; `data` is what was given.
 ---@param node myco.node
 ---@param fields table
@@ -69,11 +76,7 @@ Schedule.__index = Schedule
 Schedule.__tostring = function(self) return "schedule " .. self.name end
 
 local function change(verb)
-  return function(self)
-    local done, message, code = M.ask(self.node, { verb = verb, id = self.name, schedule = true })
-    if not done then return nil, message, code end
-    return true
-  end
+  return function(self) return M.change(self.node, { verb = verb, id = self.name, schedule = true }) end
 end
 
 --- Pauses the schedule until it is resumed. Runs that were due during the pause do not count as missed runs, so they
@@ -137,9 +140,7 @@ function M.install(methods)
   ---@return string? message
   ---@return string? code
   function Cytoplasm:cancel(id)
-    local done, message, code = M.ask(self.node, { verb = "cancel", id = id })
-    if not done then return nil, message, code end
-    return true
+    return M.change(self.node, { verb = "cancel", id = id })
   end
 
   --- Returns the pending delayed messages, earliest first. Each message has an `id`, a `subject`, the time at which it

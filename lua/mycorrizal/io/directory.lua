@@ -14,10 +14,7 @@ local WATCH_MS <const> = 500
 ---@return string[] paths
 function M.node_sockets(folder)
   local found = {}
-  local entries = uv.fs_scandir(folder)
-  while entries do
-    local name = uv.fs_scandir_next(entries)
-    if not name then break end
+  for _, name in ipairs(M.list(folder) or {}) do
     local path = ("%s/%s/pulse.sock"):format(folder, name)
     if name:match("%.myco$") and local_socket.exists(path) then found[#found + 1] = path end
   end

@@ -47,6 +47,13 @@ local function await_fs(fn, ...)
   return value
 end
 
+-- Like await_fs(), for a call without a result. `operation` begins the error message.
+local function await_success(operation, fn, ...)
+  local ok, message = await_fs(fn, ...)
+  if not ok then return convert_uv_error(operation, message) end
+  return true
+end
+
 --- Opens a file. Other programs can still write, rename and delete it.
 ---@param path string
 ---@param flags string "r", "r+", "w", "wx" or "a", as for io.open()
@@ -112,9 +119,7 @@ end
 ---@return string? message
 ---@return string? code
 function M.sync(descriptor)
-  local ok, message = await_fs(core.sync_file, descriptor)
-  if not ok then return convert_uv_error("sync", message) end
-  return true
+  return await_success("sync", core.sync_file, descriptor)
 end
 
 --- Waits until the entries of a directory are on disk.
@@ -123,9 +128,7 @@ end
 ---@return string? message
 ---@return string? code
 function M.sync_directory(directory)
-  local ok, err = await_fs(core.sync_directory, directory)
-  if not ok then return convert_uv_error("cannot sync " .. directory, err) end
-  return true
+  return await_success("cannot sync " .. directory, core.sync_directory, directory)
 end
 
 --- Truncates a file to `size` bytes.
@@ -137,9 +140,7 @@ end
 function M.truncate(descriptor, size)
   -- On Windows, libuv cannot truncate a file that was opened with "a".
   if platform.is_windows then return core.truncate(descriptor, size) end
-  local ok, message = await_fs(uv.fs_ftruncate, descriptor, size)
-  if not ok then return convert_uv_error("cannot truncate a file", message) end
-  return true
+  return await_success("cannot truncate a file", uv.fs_ftruncate, descriptor, size)
 end
 
 --- Renames a file, replacing any existing file at `to`.
@@ -149,9 +150,7 @@ end
 ---@return string? message
 ---@return string? code
 function M.rename(from, to)
-  local ok, message = await_fs(core.rename_file, from, to)
-  if not ok then return convert_uv_error(("cannot rename %s to %s"):format(from, to), message) end
-  return true
+  return await_success(("cannot rename %s to %s"):format(from, to), core.rename_file, from, to)
 end
 
 --- Removes a file (unlink).
@@ -160,9 +159,7 @@ end
 ---@return string? message
 ---@return string? code
 function M.remove(path)
-  local ok, message = await_fs(uv.fs_unlink, for_system(path))
-  if not ok then return convert_uv_error("cannot remove " .. path, message) end
-  return true
+  return await_success("cannot remove " .. path, uv.fs_unlink, for_system(path))
 end
 
 --- Returns the offset of the first non-zero byte at or after `offset`, or the file's size. Skips sparse regions.

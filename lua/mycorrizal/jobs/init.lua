@@ -25,11 +25,6 @@ local Jobs <const> = {}
 Jobs.__index = Jobs
 Jobs.__tostring = function() return "jobs" end
 
-local function told(done, message, code)
-  if not done then return nil, message, code end
-  return true
-end
-
 --- Starts a worker that calls handler(job) for each job of a queue. Up to `concurrency` handlers run at the same time.
 --- The job is complete when the handler and its child tasks have finished. If the handler or a child task raises an
 --- error, the job is retried later. The job is also retried if the handler returns nil and an error message. A queue's
@@ -153,7 +148,7 @@ function Jobs:limit(queue, limits)
     end
     fields[name] = limit
   end
-  return told(later.ask(self.node, fields))
+  return later.change(self.node, fields)
 end
 
 --- Pauses a queue on all nodes. It still accepts jobs and lets running ones finish, but starts none.
@@ -162,7 +157,7 @@ end
 ---@return string? message
 ---@return string? code
 function Jobs:pause(queue)
-  return told(later.ask(self.node, { verb = "pause", queue = queue }))
+  return later.change(self.node, { verb = "pause", queue = queue })
 end
 
 --- Resumes a paused queue.
@@ -171,7 +166,7 @@ end
 ---@return string? message
 ---@return string? code
 function Jobs:resume(queue)
-  return told(later.ask(self.node, { verb = "resume", queue = queue }))
+  return later.change(self.node, { verb = "resume", queue = queue })
 end
 
 --- Cancels a job. After about 250 ms, a running handler stops at its next call that waits.
@@ -181,7 +176,7 @@ end
 ---@return string? message
 ---@return string? code
 function Jobs:cancel(queue, id)
-  return told(later.ask(self.node, { verb = "cancel", queue = queue, id = id }))
+  return later.change(self.node, { verb = "cancel", queue = queue, id = id })
 end
 
 --- Restarts a dead job (one that has failed permanently), or runs a delayed job immediately.
@@ -191,7 +186,7 @@ end
 ---@return string? message
 ---@return string? code
 function Jobs:retry(queue, id)
-  return told(later.ask(self.node, { verb = "now", queue = queue, id = id }))
+  return later.change(self.node, { verb = "now", queue = queue, id = id })
 end
 
 local STATES <const> = { waiting = 1, running = 2, dead = 4 }

@@ -61,9 +61,7 @@ Worker.__tostring = function(self) return "worker on " .. self.queue end
 
 local function update_job(job, verb, fields)
   fields.verb, fields.queue, fields.id, fields.fence = verb, job.queue, job.id, job.epoch
-  local reply, message, code = scheduling.ask(job.node, fields)
-  if not reply then return nil, message, code end
-  return true
+  return scheduling.change(job.node, fields)
 end
 
 --- Reports the job's progress. The call fails with ENOTFOUND or EFENCED if the job was cancelled, or if this attempt

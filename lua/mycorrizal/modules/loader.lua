@@ -12,6 +12,7 @@ local library <const> = require "mycorrizal.library_files"
 local own_libraries <const> = require "mycorrizal.util.own_libraries"
 local paths <const> = require "mycorrizal.io.path"
 local session_resources <const> = require "mycorrizal.util.session_resources"
+local sorted_keys <const> = require "mycorrizal.util.sorted_keys"
 local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
@@ -43,13 +44,11 @@ end
 
 -- All folders that describe themselves, in order.
 local function folders()
-  local found, names = {}, {}
+  local found = {}
   for _, root in ipairs(roots()) do
     for _, name in ipairs(files.folders_with(root, "init.lua")) do found[name] = true end
   end
-  for name in pairs(found) do names[#names + 1] = name end
-  table.sort(names)
-  return names
+  return sorted_keys(found)
 end
 
 --- The names of the modules that come with mycorrizal, without the parts of workflows.

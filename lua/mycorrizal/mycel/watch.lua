@@ -6,6 +6,7 @@ local handlers <const> = require "mycorrizal.util.handler"
 local known <const> = require "mycorrizal.util.unknown_options"
 local task <const> = require "mycorrizal.task"
 local value <const> = require "mycorrizal.util.value"
+local wait_for_wake <const> = require "mycorrizal.util.wait_for_wake"
 
 local check <const> = known("watch", { "from", "after", "bytes" })
 
@@ -179,13 +180,7 @@ return function(methods)
     if not held then return nil, message, code end
     watch.held = held
     belongings.track(watch)
-    while not watch.ready and not watch.failure do
-      task.await(function(callback)
-        watch.wake = callback
-        return true
-      end)
-    end
-    watch.wake = nil
+    while not watch.ready and not watch.failure do wait_for_wake(watch) end
     if not watch.failure then return watch end
     watch:close()
     return nil, watch.failure.message, watch.failure.code

@@ -7,6 +7,7 @@ local files <const> = require "mycorrizal.io.directory"
 local library <const> = require "mycorrizal.library_files"
 local paths <const> = require "mycorrizal.io.path"
 local settings <const> = require "mycorrizal.policy.settings"
+local sorted_keys <const> = require "mycorrizal.util.sorted_keys"
 local task <const> = require "mycorrizal.task"
 local text_file <const> = require "mycorrizal.io.text_file"
 
@@ -75,13 +76,6 @@ function M.find_policy(kind, name)
   return source, name
 end
 
-local function sorted(declared)
-  local names = {}
-  for name in pairs(declared or {}) do names[#names + 1] = name end
-  table.sort(names)
-  return names
-end
-
 -- A declaration is the name alone, or { NAME, OPTION = VALUE, … }. The digest of a built-in policy omits its source,
 -- which an upgrade may change.
 local function wanted_policy(kind, declared)
@@ -96,7 +90,7 @@ local function wanted_policy(kind, declared)
   local set, message, wrong = settings.set_options(found, source, given)
   if not set then return nil, message, wrong end
   local identity <const> = { paths.normalize(name):find("/", 1, true) and source or name }
-  for _, option in ipairs(sorted(given)) do identity[#identity + 1] = ("%s=%s"):format(option, given[option]) end
+  for _, option in ipairs(sorted_keys(given)) do identity[#identity + 1] = ("%s=%s"):format(option, given[option]) end
   return { kind = kind, name = found, source = set, digest = core.hash(table.concat(identity, "\0")) }
 end
 
@@ -120,10 +114,10 @@ end
 ---@param node myco.node
 ---@param declared table
 function M.carry_out(node, declared)
-  for _, name in ipairs(sorted(declared.septa)) do
+  for _, name in ipairs(sorted_keys(declared.septa)) do
     insist(node, "septum " .. name, node.mycel.septum, node.mycel, name, declared.septa[name])
   end
-  for _, kind in ipairs(sorted(declared.policies)) do
+  for _, kind in ipairs(sorted_keys(declared.policies)) do
     local is_done, failure = insist(node, "policy " .. kind, apply_policy, node, kind, declared.policies[kind])
     if not is_done then configured.store_declaration(node, { kind = kind, failure = failure }) end
   end

@@ -2,6 +2,7 @@
 
 local core <const> = require "mycorrizal.core"
 local lists <const> = require "mycorrizal.util.list_argument"
+local sorted_keys <const> = require "mycorrizal.util.sorted_keys"
 local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
@@ -131,10 +132,7 @@ for _, name in ipairs(PLAIN) do KNOWN[name] = true end
 
 -- What to say of one that is none.
 local function unknown(name)
-  local names = {}
-  for known in pairs(KNOWN) do names[#names + 1] = known end
-  table.sort(names)
-  local meant = core.nearest(names, tostring(name))
+  local meant = core.nearest(sorted_keys(KNOWN), tostring(name))
   return ("unknown node option '%s'%s"):format(tostring(name), meant and (": did you mean %s?"):format(meant) or "")
 end
 

@@ -3,6 +3,7 @@
 
 local core <const> = require "mycorrizal.core"
 local policies <const> = require "mycorrizal.policies"
+local sorted_keys <const> = require "mycorrizal.util.sorted_keys"
 
 local M <const> = {}
 
@@ -24,13 +25,6 @@ local PARSE_BY_TYPE <const> = {
   end,
 }
 
-local function sorted_names(options)
-  local names = {}
-  for name in pairs(options or {}) do names[#names + 1] = name end
-  table.sort(names)
-  return names
-end
-
 local function unknown_option_error(policy_label, option, names)
   if not names[1] then return ("%s has no options, so %s cannot be set"):format(policy_label, option) end
   local suggestion = core.nearest(names, option)
@@ -41,9 +35,9 @@ end
 -- Returns Lua code, one line per option, that makes each of `values` the default of that policy option.
 local function option_assignments(info, values)
   local policy_label, lines = ("%s/%s"):format(info.kind, info.name), {}
-  for i, name in ipairs(sorted_names(values)) do
+  for i, name in ipairs(sorted_keys(values)) do
     local option = info.options and info.options[name]
-    if not option then return nil, unknown_option_error(policy_label, name, sorted_names(info.options)), "EINVAL" end
+    if not option then return nil, unknown_option_error(policy_label, name, sorted_keys(info.options)), "EINVAL" end
     local value = PARSE_BY_TYPE[option.type] and PARSE_BY_TYPE[option.type](values[name])
     if value == nil then
       local message = ("%s: %s=%s is not a valid %s (%s)")
@@ -100,7 +94,7 @@ function M.add_form_fields(policy)
   local current_options = (policies.describe(policy.name, policy.source) or {}).options or {}
   local original_options = (policies.describe(policy.name, base_source) or {}).options or {}
   policy.template, policy.options = base_source, {}
-  for i, name in ipairs(sorted_names(original_options)) do
+  for i, name in ipairs(sorted_keys(original_options)) do
     local option = original_options[name]
     policy.options[i] = {
       name = name, type = option.type, doc = option.doc, default = option.default,

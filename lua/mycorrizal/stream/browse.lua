@@ -3,6 +3,7 @@
 -- reads the whole stream.
 
 local json <const> = require "mycorrizal.json"
+local subject_matches <const> = require "mycorrizal.util.subject_matches"
 local value <const> = require "mycorrizal.util.value"
 
 local M <const> = {}
@@ -18,16 +19,6 @@ local READ_COUNT_MAX <const> = 1024
 ---@field count integer
 ---@field subject string? A valid subject pattern.
 ---@field contains string?
-
-local function subject_matches(pattern, subject)
-  local next_token <const> = subject:gmatch "[^.]+"
-  for wanted in pattern:gmatch "[^.]+" do
-    local token <const> = next_token()
-    if wanted == ">" or not token then return token ~= nil end
-    if wanted ~= "*" and wanted ~= token then return false end
-  end
-  return next_token() == nil
-end
 
 local function contains_text(msg, data, wanted)
   local parts <const> = { type(data) == "string" and data or json.encode_exact(data), msg.subject }

@@ -9,6 +9,7 @@ local session_resources <const> = require "mycorrizal.util.session_resources"
 local task <const> = require "mycorrizal.task"
 local temporary_directory <const> = require "mycorrizal.io.temporary_directory"
 local text <const> = require "mycorrizal.text"
+local wait_for_wake <const> = require "mycorrizal.util.wait_for_wake"
 
 local busted <const> = package.loaded.busted
 if type(busted) ~= "table" or not busted.subscribe then
@@ -96,12 +97,7 @@ end
 local function await_expected_errors(scope)
   for _, expected in ipairs(scope.expected) do
     scope.awaited = expected.text
-    if not expected.seen then
-      task.await(function(wake)
-        expected.wake = wake
-        return true
-      end)
-    end
+    if not expected.seen then wait_for_wake(expected) end
   end
   scope.awaited = nil
 end

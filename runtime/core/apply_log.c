@@ -115,7 +115,7 @@ static void on_leader_established(uint64_t term, void *data)
     struct myco_core *core = data;
     MYCO_INFO(core->env->log, "nodosum", "this node leads the consensus group", "term=%llu",
         (unsigned long long)term);
-    if (core->events.on_trace) core->events.on_trace("established", term, 0, 0, core->events.data);
+    core_trace_event(core, "established", term, 0, 0);
     if (!core->swim) return;
     if (core->controller) myco_controller_wake(core->controller);
     core_schedule_state_refresh(core);
@@ -202,7 +202,7 @@ static void on_policy_changed(int kind, const struct myco_policy_version *versio
 {
     struct myco_core *core = data;
     struct myco_err err = {0};
-    CORE_NOTIFY(core, on_policy, kind, version);
+    CORE_NOTIFY(core, on_policy, kind);
     if (core->options.policy.set) {
         struct myco_slice source =
             version ? myco_bytes(version->source, version->source_size) : myco_bytes(NULL, 0);
@@ -219,7 +219,8 @@ static void on_policy_changed(int kind, const struct myco_policy_version *versio
 static void on_features_changed(struct myco_features active, void *data)
 {
     struct myco_core *core = data;
-    CORE_NOTIFY(core, on_features, active);
+    (void)active;
+    CORE_NOTIFY(core, on_features);
     core_schedule_state_refresh(core);
 }
 

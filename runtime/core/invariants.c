@@ -67,8 +67,7 @@ static void check_partition(const struct core_partition *partition)
     MYCO_ASSERT_IF(core_partition_is_primary(partition), partition->next > partition->last);
     if (myco_invariants_sample(storage->segments.run_count)) check_segments(partition);
     if (!myco_invariants_sample(partition->groups_by_name.count)) return;
-    MYCO_LIST_EACH (item, &partition->groups) {
-        const struct core_group *group = MYCO_CONTAINER(item, struct core_group, link);
+    MYCO_LIST_EACH_OF (const struct core_group, group, &partition->groups, link) {
         MYCO_ASSERT(group->partition == partition);
         MYCO_ASSERT(group->pending_change_number <= myco_group_change_count(group->state));
         myco_group_check_invariants(group->state);
@@ -81,9 +80,7 @@ static void check_outbox_queue_invariants(const struct core_lane *lane)
 {
     size_t entry_count = 0, size = 0;
     uint64_t previous_version = 0;
-    MYCO_LIST_EACH (item, &lane->entries) {
-        const struct core_outbox_entry *entry =
-            MYCO_CONTAINER(item, struct core_outbox_entry, link);
+    MYCO_LIST_EACH_OF (const struct core_outbox_entry, entry, &lane->entries, link) {
         MYCO_ASSERT(entry->version >= previous_version && entry->version != UINT64_MAX);
         previous_version = entry->version;
         entry_count++;
@@ -119,8 +116,7 @@ static void check_sender(const struct core_sender *sender, const struct core_rep
 /* Checks that a serving replica is the primary that the replicated state names, in that epoch. */
 static void check_serving_primary(const struct core_replica *replica)
 {
-    const struct myco_septum_record *septum =
-        myco_state_septum(replica->core->state, replica->septum);
+    const struct myco_septum_record *septum = core_septum_of(replica);
     MYCO_ASSERT(septum && replica->index < septum->options.shard_count);
     const struct myco_replica_set *set = &septum->shards[replica->index].set;
     MYCO_ASSERT(set->primary == replica->core->identity.id);

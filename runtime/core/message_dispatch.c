@@ -31,8 +31,7 @@ static void on_peer_up(
 {
     struct myco_core *core = data;
     if (core_is_foreign_node(core, peer)) return;
-    struct core_peer *slot = myco_map_get(&core->peers, peer);
-    if (!slot) myco_map_put(&core->peers, peer, slot = myco_alloc(sizeof *slot));
+    struct core_peer *slot = myco_map_ensure(&core->peers, peer, sizeof *slot);
     *slot = (struct core_peer){.generation = generation, .features = features};
     myco_bus_peer_up(core->bus, peer);
     CORE_NOTIFY(core, on_peer_up, peer, generation);

@@ -1,6 +1,7 @@
 /* Tells the test kit whether a node is at rest, and when its next deadline is. An operation that
  * was sent needs no entry here: it is a message in flight, or work in progress on its primary. */
 #include "core/common/pending_work.h"
+#include "base/array.h"
 
 #include "consensus/leader/command_submission.h"
 #include "consensus/leader/lease.h"
@@ -17,9 +18,7 @@
 
 static bool is_reachable(const struct core_pending_work *work, uint64_t node)
 {
-    for (size_t i = 0; i < work->reachable_count; i++)
-        if (work->reachable[i] == node) return true;
-    return false;
+    return myco_array_has_u64(work->reachable, work->reachable_count, node);
 }
 
 static bool lacks_quorum(struct myco_core *core, const struct core_pending_work *work)
@@ -85,7 +84,7 @@ static void add_primary(struct core_replica *replica, struct core_pending_work *
 {
     const struct myco_shard *shard = replica->shard;
     const struct myco_septum_record *septum = core_septum_of(replica);
-    if (!septum || myco_shard_replica_set(shard)->primary != replica->core->identity.id) return;
+    if (!septum || !core_replica_is_primary(replica)) return;
     core_write_buffer_move_to_table(replica);
     if (replica->loading_epoch || !myco_shard_is_serving(shard) || myco_shard_is_sealed(shard) ||
         myco_shard_applied_offset(shard) < myco_shard_last_offset(shard)) {

@@ -34,20 +34,12 @@ static void on_septum_changed(struct myco_core *core, const struct myco_septum_r
     if (core->options.store_lease_ms) core_backup_request_manifest(core);
 }
 
-static void on_policy_changed(
-    struct myco_core *core, int kind, const struct myco_policy_version *version)
+static void on_policy_changed(struct myco_core *core, int kind)
 {
-    (void)version;
     if (kind == MYCO_POLICY_PERSISTENCE)
         core_backup_invalidate_plans(core, 0);
     else
         core_backup_request_manifest(core);
-}
-
-static void on_features_changed(struct myco_core *core, struct myco_features active)
-{
-    (void)active;
-    core_backup_request_manifest(core);
 }
 
 static void on_election_changed(struct myco_core *core, const struct myco_election_record *election)
@@ -81,7 +73,7 @@ const struct core_component core_backup_component = {.open = open_component,
     .is_idle = is_backup_idle,
     .on_septum = on_septum_changed,
     .on_policy = on_policy_changed,
-    .on_features = on_features_changed,
+    .on_features = core_backup_request_manifest,
     .on_security = core_backup_request_manifest,
     .stop = stop_component,
     .free = free_component};

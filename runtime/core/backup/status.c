@@ -77,8 +77,7 @@ static void pack_corrupt_shards(const struct core_backup *backup, msgpack_packer
     uint32_t corrupt_count = 0;
     for (uint32_t i = 0; i < manifest->shard_count; i++)
         corrupt_count += is_shard_corrupt(backup, &manifest->shards[i]);
-    myco_pack_str(pack, "damaged_hyphae");
-    msgpack_pack_array(pack, corrupt_count);
+    myco_pack_key_array(pack, "damaged_hyphae", corrupt_count);
     for (uint32_t i = 0; i < manifest->shard_count; i++) {
         if (!is_shard_corrupt(backup, &manifest->shards[i])) continue;
         msgpack_pack_map(pack, 2);
@@ -90,10 +89,9 @@ static void pack_corrupt_shards(const struct core_backup *backup, msgpack_packer
 static void pack_lost_segments(const struct core_backup *backup, msgpack_packer *pack)
 {
     uint32_t lost_count = count_lost_segments(backup),
-             remaining = lost_count < LISTED_SEGMENTS_MAX ? lost_count : LISTED_SEGMENTS_MAX;
+             remaining = min_u64(lost_count, LISTED_SEGMENTS_MAX);
     myco_pack_key_u64(pack, "lost_segment_count", lost_count);
-    myco_pack_str(pack, "lost_segments");
-    msgpack_pack_array(pack, remaining);
+    myco_pack_key_array(pack, "lost_segments", remaining);
     MYCO_MAP_EACH (
         struct backup_needed_object, object, &backup->maintenance->verify.needed_objects) {
         if (!remaining || !is_lost_segment(object)) continue;

@@ -80,8 +80,7 @@ static uint64_t overdue_ms(struct core_backup *backup, struct backup_plan *plan,
     if (!is_full) plan->backlog_full_since_ms = 0;
     if (is_full && !plan->backlog_full_since_ms) plan->backlog_full_since_ms = now_ms;
     if (plan->oldest_ms > now_ms) return 0;
-    uint64_t age_ms = now_ms - plan->oldest_ms,
-             delay_ms = plan->every_ms ? plan->every_ms : UINT64_MAX;
+    uint64_t age_ms = now_ms - plan->oldest_ms, delay_ms = or_default(plan->every_ms, UINT64_MAX);
     if (plan->is_object_level) return age_ms;
     if (plan->has_cron) {
         uint64_t written_ms = env->ops->wall_ms(env) - age_ms;

@@ -4,7 +4,6 @@
 #include "base/system_files.h"
 #include "consensus/state/policy_msgpack.h"
 #include "core/backup/maintenance.h"
-#include "core/common/policy_call.h"
 #include "core/shards/active_replicas.h"
 
 #define DEFAULT_UPLOAD_INTERVAL_MS       5000
@@ -99,7 +98,7 @@ static void evaluate_persistence_policy(
     myco_pack_key_str(&pack, "level", myco_septum_level_name(&septum->options));
     myco_pack_key_u64(&pack, "hyphae", septum->options.shard_count);
     const msgpack_object *result =
-        core_policy_call_run(&call, backup->core, MYCO_POLICY_PERSISTENCE);
+        myco_policy_call_run(&call, &backup->core->options.policy, MYCO_POLICY_PERSISTENCE);
     if (result)
         read_policy_result(backup, plan, result, septum->name);
     else

@@ -123,10 +123,7 @@ static void retry_blocked_publishes(struct myco_core *core, struct myco_list *qu
 void core_publish_on_capacity_available(void *data)
 {
     struct myco_core *core = data;
-    uint32_t cursor = 0;
-    uint64_t key;
-    struct myco_list *queue;
-    while ((queue = myco_map_next(&core->publish_queues, &cursor, &key))) {
+    MYCO_MAP_EACH_PAIR (struct myco_list, queue, key, &core->publish_queues) {
         retry_blocked_publishes(core, queue);
         free_queue_if_empty(core, key, queue);
     }
@@ -137,10 +134,7 @@ void core_publish_on_capacity_available(void *data)
 static void fail_publishes(
     struct myco_core *core, uint64_t until_ms, int status, const char *message)
 {
-    uint32_t cursor = 0;
-    uint64_t key;
-    struct myco_list *queue;
-    while ((queue = myco_map_next(&core->publish_queues, &cursor, &key))) {
+    MYCO_MAP_EACH_PAIR (struct myco_list, queue, key, &core->publish_queues) {
         while (!myco_list_empty(queue)) {
             struct myco_pending_publish *next =
                 MYCO_CONTAINER(queue->next, struct myco_pending_publish, link);

@@ -1,8 +1,8 @@
 /* Connects the pub/sub bus to the transport, the replicated state and the policies, and lists its
  * subscriptions for inspection. */
 #include "core/bus/bus.h"
+#include "consensus/state/policy_msgpack.h"
 #include "core/bus/bus_internal.h"
-#include "core/common/policy_call.h"
 #include "core/member/member.h"
 #include "core/serve/serve.h"
 #include "stream/pubsub/bus.h"
@@ -40,10 +40,8 @@ static void pack_slow_policy_input(
     msgpack_packer pack;
     myco_pack_init(&pack, out);
     msgpack_pack_map(&pack, 4);
-    myco_pack_str(&pack, "subject");
-    myco_pack_slice(&pack, subscriber->pattern);
-    myco_pack_str(&pack, "queue");
-    myco_pack_slice(&pack, subscriber->queue);
+    myco_pack_key_slice(&pack, "subject", subscriber->pattern);
+    myco_pack_key_slice(&pack, "queue", subscriber->queue);
     myco_pack_key_u64(&pack, "waiting", subscriber->waiting_count);
     myco_pack_key_u64(&pack, "bytes", subscriber->waiting_bytes);
 }
@@ -70,8 +68,8 @@ static enum myco_slow evaluate_slow_policy(
     if (!myco_policy_decides(&core->options.policy, core->state, MYCO_POLICY_SLOW_SUBSCRIBER))
         return MYCO_SLOW_POLICY;
     pack_slow_policy_input(&call.input, subscriber);
-    enum myco_slow action =
-        read_slow_policy_result(core_policy_call_run(&call, core, MYCO_POLICY_SLOW_SUBSCRIBER));
+    enum myco_slow action = read_slow_policy_result(
+        myco_policy_call_run(&call, &core->options.policy, MYCO_POLICY_SLOW_SUBSCRIBER));
     if (action == MYCO_SLOW_POLICY) {
         MYCO_METRIC_ADD(core->env->metrics, POLICY_REFUSED, 1);
         MYCO_WARN(core->env->log, "policy",
@@ -126,10 +124,8 @@ static void pack_interest(const struct myco_bus_interest *interest, void *data)
     bool is_local = interest->node == listing->core->identity.id;
     msgpack_pack_map(listing->pack, is_local ? 7 : 3);
     myco_pack_key_str(listing->pack, "node", core_node_name(listing->core, interest->node));
-    myco_pack_str(listing->pack, "subject");
-    myco_pack_slice(listing->pack, interest->pattern);
-    myco_pack_str(listing->pack, "queue");
-    myco_pack_slice(listing->pack, interest->queue);
+    myco_pack_key_slice(listing->pack, "subject", interest->pattern);
+    myco_pack_key_slice(listing->pack, "queue", interest->queue);
     if (!is_local) return;
     myco_pack_key_u64(listing->pack, "subscriptions", interest->subscriptions);
     myco_pack_key_u64(listing->pack, "waiting", interest->waiting);

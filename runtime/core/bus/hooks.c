@@ -22,10 +22,8 @@ static void on_member_changed(
     core_services_on_member_state_changed(core);
 }
 
-static void on_policy_changed(
-    struct myco_core *core, int kind, const struct myco_policy_version *version)
+static void on_policy_changed(struct myco_core *core, int kind)
 {
-    (void)version;
     if (kind == MYCO_POLICY_SLOW_SUBSCRIBER) myco_bus_on_slow_subscriber_policy_changed(core->bus);
     if (kind == MYCO_POLICY_TOPICS) core_topics_schedule_reevaluation(core);
     if (kind == MYCO_POLICY_QUEUE) core_queue_groups_invalidate(core);

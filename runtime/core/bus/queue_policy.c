@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "consensus/state/policy_msgpack.h"
 #include "core/bus/bus_internal.h"
-#include "core/common/policy_call.h"
 #include "stream/pubsub/bus.h"
 
 #define QUEUE_GROUPS_MAX 1024 /* Groups beyond this number ignore the policy. */
@@ -57,20 +57,13 @@ static void write_policy_input(const struct myco_core *core, const struct core_q
     msgpack_packer pack;
     myco_pack_init(&pack, input);
     msgpack_pack_map(&pack, 3);
-    myco_pack_str(&pack, "queue");
-    myco_pack_slice(&pack, myco_bytes(queue->name, queue->name_size));
-    myco_pack_str(&pack, "here");
-    myco_pack_id(&pack, core->identity.id);
-    myco_pack_str(&pack, "members");
-    msgpack_pack_array(&pack, count);
+    myco_pack_key_slice(&pack, "queue", myco_bytes(queue->name, queue->name_size));
+    myco_pack_key_id(&pack, "here", core->identity.id);
+    myco_pack_key_array(&pack, "members", count);
     for (uint32_t i = 0; i < count; i++) {
         const struct myco_member_record *member = members[i];
         msgpack_pack_map(&pack, 3);
-        myco_pack_str(&pack, "id");
-        myco_pack_id(&pack, member->id);
-        myco_pack_key_str(&pack, "name", member->name);
-        myco_pack_str(&pack, "labels");
-        myco_pack_labels(&pack, myco_member_labels(member));
+        myco_pack_node_fields(&pack, member->id, member->name, myco_member_labels(member), "");
     }
 }
 
@@ -117,7 +110,8 @@ static void evaluate_queue_policy(struct myco_core *core, struct core_queue_grou
     uint32_t member_count;
     const struct myco_member_record **members = list_members(core->state, &member_count);
     write_policy_input(core, queue, members, member_count, &call.input);
-    const msgpack_object *weights = core_policy_call_run(&call, core, MYCO_POLICY_QUEUE);
+    const msgpack_object *weights =
+        myco_policy_call_run(&call, &core->options.policy, MYCO_POLICY_QUEUE);
     if (weights) {
         compile_costs(weights, members, member_count, queue);
     } else {

@@ -217,8 +217,7 @@ void myco_core_request(struct myco_core *core, const struct myco_core_request *p
     request->data = params->cb_data;
     myco_map_put(&core->messages->inbox_requests, request->request_id, request);
     myco_timer_init(&request->timeout_timer, core->env, on_timeout, request);
-    myco_timer_start(&request->timeout_timer,
-        params->timeout_ms ? params->timeout_ms : core->options.timeout_ms, 0);
+    myco_timer_start(&request->timeout_timer, core_timeout_ms(core, params->timeout_ms), 0);
     int rc = subscribe_to_inbox(core, &request->error);
     if (!rc) rc = publish_request(request, params);
     if (rc) defer_error_delivery(request);

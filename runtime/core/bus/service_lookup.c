@@ -259,8 +259,7 @@ void core_service_watches_take(struct myco_core *core, struct myco_core *old)
 
 void core_service_lookup_close(struct myco_core *core)
 {
-    while (!myco_list_empty(&core->messages->service_watches))
-        core_service_unwatch(
-            MYCO_CONTAINER(core->messages->service_watches.next, struct core_service_watch, link));
+    MYCO_LIST_EACH_OF (struct core_service_watch, watch, &core->messages->service_watches, link)
+        core_service_unwatch(watch);
     myco_map_free(&core->messages->service_credits);
 }

@@ -69,15 +69,13 @@ static void pack_service_record(
     msgpack_pack_map(&pack, 7);
     myco_pack_key_str(&pack, "name", name);
     myco_pack_key_str(&pack, "node", service->core->name);
-    myco_pack_str(&pack, "id");
-    myco_pack_id(&pack, service->core->identity.id);
+    myco_pack_key_id(&pack, "id", service->core->identity.id);
     myco_pack_key_str(&pack, "address", options->address ? options->address : "");
     myco_pack_key_str(&pack, "version", options->version ? options->version : "");
-    myco_pack_str(&pack, "tags");
-    msgpack_pack_array(&pack, tag_count);
+    myco_pack_key_array(&pack, "tags", tag_count);
     for (const char *cursor = tags; next_tag(&cursor, &tag);) myco_pack_slice(&pack, tag);
-    myco_pack_str(&pack, "generation");
-    myco_pack_id(&pack, service->core->identity.generation); /* A hex string, as bindings expect. */
+    myco_pack_key_id(&pack, "generation",
+        service->core->identity.generation); /* A hex string, as bindings expect. */
 }
 
 /* Stores the service's registration. If the write fails, the next renewal repeats it. */
@@ -181,8 +179,7 @@ static void replace_node_id(void *bytes, size_t size, uint64_t old_id, uint64_t 
 
 void core_services_take(struct myco_core *core, struct myco_core *old)
 {
-    MYCO_LIST_EACH (item, &old->messages->services) {
-        struct core_service *service = MYCO_CONTAINER(item, struct core_service, link);
+    MYCO_LIST_EACH_OF (struct core_service, service, &old->messages->services, link) {
         struct myco_buf *offer = &service->packed_offer;
         service->core = core;
         replace_node_id(service->key, sizeof service->key, old->identity.id, core->identity.id);

@@ -52,8 +52,7 @@ void core_topics_write_policy_input(const struct myco_state *state, struct myco_
         stream_count += state->septa[i]->options.stream;
     myco_pack_init(&pack, input);
     msgpack_pack_map(&pack, 1);
-    myco_pack_str(&pack, "streams");
-    msgpack_pack_array(&pack, stream_count);
+    myco_pack_key_array(&pack, "streams", stream_count);
     for (uint32_t i = 0; i < state->septum_count; i++) {
         const struct myco_septum_record *septum = state->septa[i];
         if (!septum->options.stream) continue;

@@ -59,7 +59,7 @@ static bool has_unflushed_writes(struct writer_flush *flush)
     if (!core->joined) return false;
     bool has_unwritten = core_writers_deliver_now(core, flush->septum, flush->started_ms);
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
-        const struct myco_septum_record *septum = myco_state_septum(core->state, replica->septum);
+        const struct myco_septum_record *septum = core_septum_of(replica);
         if (!septum || !septum->writer_count || septum->options.kind != MYCO_SEPTUM_CACHE) continue;
         if (flush->septum && septum != myco_state_visible_septum(core->state, flush->septum))
             continue;

@@ -77,12 +77,10 @@ struct core_gates *core_gates_of(struct myco_core *core, uint64_t septum)
     struct core_gates *gates = core_gates_find(core, record ? record->id : septum);
     if (gates || !record) return gates;
     gates = core_gates_new(core, record);
-    MYCO_LIST_EACH (item, &core->client->pending_ops) {
-        struct core_op *op = MYCO_CONTAINER(item, struct core_op, link);
+    MYCO_LIST_EACH_OF (struct core_op, op, &core->client->pending_ops, link)
         if (op->original_septum_id == record->origin_id && !op->result.message &&
             blocks_direct_writes(op))
             count_op_in_ordered_gates(op, gates);
-    }
     return gates;
 }
 
@@ -205,18 +203,11 @@ static bool continues_after(struct core_op *op, struct myco_result *result)
 
 void core_op_on_result(struct core_op *op, const struct myco_result *result)
 {
-    struct myco_result result_with_message = *result;
-    if (continues_after(op, &result_with_message)) return;
-    if (!result_with_message.message || !*result_with_message.message)
-        result_with_message.message =
-            result_with_message.status ? myco_strerror(result_with_message.status) : "";
-    finish_op(op, &result_with_message);
-}
-
-void core_op_finish_or_retry(struct core_op *op, int status, const char *message, uint64_t version)
-{
-    struct myco_result result = {.status = status, .message = message, .version = version};
-    core_op_on_result(op, &result);
+    struct myco_result outcome = *result;
+    if (continues_after(op, &outcome)) return;
+    if (!outcome.message || !*outcome.message)
+        outcome.message = outcome.status ? myco_strerror(outcome.status) : "";
+    finish_op(op, &outcome);
 }
 
 void core_op_finish_get(struct core_op *op, const struct myco_result *result)
@@ -244,8 +235,7 @@ void core_op_cancel(struct core_op *op)
 
 void core_ops_cancel(struct myco_core *core, const void *caller)
 {
-    MYCO_LIST_EACH (item, &core->client->pending_ops) {
-        struct core_op *op = MYCO_CONTAINER(item, struct core_op, link);
+    MYCO_LIST_EACH_OF (struct core_op, op, &core->client->pending_ops, link) {
         if (op->cancel_key != caller) continue;
         op->is_cancelled = true;
         op->deadline_ns = 0;
@@ -255,8 +245,8 @@ void core_ops_cancel(struct myco_core *core, const void *caller)
 
 void core_ops_expire(struct myco_core *core)
 {
-    MYCO_LIST_EACH (item, &core->client->pending_ops) {
-        MYCO_CONTAINER(item, struct core_op, link)->deadline_ns = 0;
+    MYCO_LIST_EACH_OF (struct core_op, op, &core->client->pending_ops, link) {
+        op->deadline_ns = 0;
         start_fast_retry_timer(core);
     }
 }
@@ -386,8 +376,7 @@ static void attempt_settlement(struct core_op *op)
     if (septum->id != op->septum) {
         op->septum = septum->id;
         op->shard = 0;
-        if (core->events.on_trace)
-            core->events.on_trace("attempt follows", 0, 0, 0, core->events.data);
+        core_trace_event(core, "attempt follows", 0, 0, 0);
     }
     uint64_t primary = septum->shards[op->shard].set.primary;
     if (primary == core->identity.id)
@@ -503,8 +492,7 @@ static void on_deadline(struct core_op *op)
 static void schedule_next_check(struct myco_core *core, uint64_t now)
 {
     uint64_t next_deadline_ns = UINT64_MAX;
-    MYCO_LIST_EACH (item, &core->client->pending_ops) {
-        struct core_op *op = MYCO_CONTAINER(item, struct core_op, link);
+    MYCO_LIST_EACH_OF (struct core_op, op, &core->client->pending_ops, link) {
         if (op->deferred.cb && op->result.message) continue;
         if (op->state == CORE_OP_WAITING) return;
         if (op->deadline_ns < next_deadline_ns) next_deadline_ns = op->deadline_ns;
@@ -544,8 +532,7 @@ void core_ops_retry(struct myco_core *core)
     uint64_t now_ns = myco_now_ns(core->env), last_ns = core->client->last_retry_check_ns;
     size_t waiting_count = 0;
     core->client->last_retry_check_ns = now_ns;
-    MYCO_LIST_EACH (item, &core->client->pending_ops) {
-        struct core_op *op = MYCO_CONTAINER(item, struct core_op, link);
+    MYCO_LIST_EACH_OF (struct core_op, op, &core->client->pending_ops, link) {
         if (op->deferred.cb && op->result.message) continue; /* It already has its result. */
         if (now_ns - last_ns > PAUSE_THRESHOLD_NS) extend_after_process_pause(op, last_ns, now_ns);
         /* An operation that a callback has just started is not counted, so that this loop ends. */
@@ -562,19 +549,14 @@ void core_ops_retry(struct myco_core *core)
 
 bool core_ops_has_pending_write_to(struct myco_core *core, uint64_t node)
 {
-    MYCO_LIST_EACH (item, &core->client->pending_ops) {
-        const struct core_op *op = MYCO_CONTAINER(item, struct core_op, link);
+    MYCO_LIST_EACH_OF (const struct core_op, op, &core->client->pending_ops, link)
         if (op->state == CORE_OP_SENT && op->sent_to == node && op->is_write) return true;
-    }
     return false;
 }
 
 void core_ack_leaving_peers(struct myco_core *core)
 {
-    uint32_t cursor = 0;
-    uint64_t id;
-    struct core_peer *peer;
-    while ((peer = myco_map_next(&core->peers, &cursor, &id))) {
+    MYCO_MAP_EACH_PAIR (struct core_peer, peer, id, &core->peers) {
         if (!peer->is_leaving || peer->has_no_requests_left) continue;
         if (core->events.stop_calls && core->events.stop_calls(id, core->events.data)) continue;
         if (core_ops_has_pending_write_to(core, id)) continue;
@@ -585,8 +567,7 @@ void core_ack_leaving_peers(struct myco_core *core)
 
 void core_ops_peer_down(struct myco_core *core, uint64_t node)
 {
-    MYCO_LIST_EACH (item, &core->client->pending_ops) {
-        struct core_op *op = MYCO_CONTAINER(item, struct core_op, link);
+    MYCO_LIST_EACH_OF (struct core_op, op, &core->client->pending_ops, link) {
         if (op->state != CORE_OP_SENT || op->sent_to != node) continue;
         if (!op->is_settling) op->message[0] = 0;
         if (recover_from_unknown_outcome(op)) continue;

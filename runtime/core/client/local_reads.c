@@ -59,10 +59,8 @@ struct local_septum {
 
 static struct local_septum *find_septum(const struct myco_core *core, uint64_t id)
 {
-    MYCO_LIST_EACH (item, &core->client->local_septa) {
-        struct local_septum *septum = MYCO_CONTAINER(item, struct local_septum, link);
+    MYCO_LIST_EACH_OF (struct local_septum, septum, &core->client->local_septa, link)
         if (septum->id == id) return septum;
-    }
     return NULL;
 }
 
@@ -349,8 +347,7 @@ static void free_septum(struct local_septum *septum)
 void core_local_reads_tick(struct myco_core *core)
 {
     uint64_t now_ms = myco_now_ms(core->env), cached_bytes = 0;
-    MYCO_LIST_EACH (item, &core->client->local_septa) {
-        struct local_septum *septum = MYCO_CONTAINER(item, struct local_septum, link);
+    MYCO_LIST_EACH_OF (struct local_septum, septum, &core->client->local_septa, link) {
         uint64_t hits, misses;
         core_reads_sum_counters(core->reads, septum->id, &hits, &misses);
         if (septum->read_count != hits + misses) septum->used_ms = now_ms;

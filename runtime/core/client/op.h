@@ -121,7 +121,6 @@ void core_op_requeue(struct core_op *op); /* Queues the operation for another at
 void core_op_on_result(struct core_op *op, const struct myco_result *result);
 void core_op_fail(struct core_op *op, int status, const char *message);
 void core_op_extend_deadline(struct core_op *op, uint64_t ms); /* To at least `ms` from now. */
-void core_op_finish_or_retry(struct core_op *op, int status, const char *message, uint64_t version);
 /* Finishes a get, after decoding the value from its stored form. */
 void core_op_finish_get(struct core_op *op, const struct myco_result *result);
 

@@ -20,8 +20,7 @@ void core_operation_latency_record(const struct core_op *op)
 static void pack_numbers(
     msgpack_packer *pack, const char *key, const uint64_t *numbers, size_t count)
 {
-    myco_pack_str(pack, key);
-    msgpack_pack_array(pack, count);
+    myco_pack_key_array(pack, key, count);
     for (size_t i = 0; i < count; i++) msgpack_pack_uint64(pack, numbers[i]);
 }
 

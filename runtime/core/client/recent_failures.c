@@ -40,12 +40,6 @@ static bool is_lack_of_space(int status)
     return status == MYCO_ENOSPC || status == MYCO_ENOMEM;
 }
 
-static struct core_gate *find_gate(const struct myco_core *core, uint64_t septum, uint32_t shard)
-{
-    struct core_gates *gates = core_gates_find(core, septum);
-    return gates ? &gates->gates[shard] : NULL;
-}
-
 /* Counts a failure and describes it, on any thread. `gate` may be NULL. */
 static struct core_recent_shard_failure count_failure(struct core_reads *reads,
     struct core_gate *gate, uint64_t septum, uint32_t shard, bool is_write, int status,
@@ -79,7 +73,7 @@ void core_failures_add(struct myco_core *core, uint64_t septum, uint32_t shard, 
 {
     const struct myco_septum_record *record = myco_state_septum(core->state, septum);
     if (!is_cluster_fault(status) || !record || shard >= record->options.shard_count) return;
-    struct core_gate *gate = find_gate(core, septum, shard);
+    struct core_gate *gate = core_gate_find(core, septum, shard);
     add_entry(core, count_failure(core->reads, gate, septum, shard, is_write, status, message));
 }
 
@@ -132,7 +126,7 @@ void core_recent_failures_record(const struct core_op *op, const struct myco_res
 static bool is_current(const struct myco_core *core, const struct core_recent_shard_failure *entry)
 {
     const struct myco_septum_record *septum = myco_state_septum(core->state, entry->septum);
-    const struct core_gate *gate = find_gate(core, entry->septum, entry->shard);
+    const struct core_gate *gate = core_gate_find(core, entry->septum, entry->shard);
     if (gate && LOAD_RELAXED(&gate->has_succeeded[entry->is_write]) &&
         !is_lack_of_space(entry->status))
         return false;

@@ -297,8 +297,8 @@ static enum myco_request request_kind(const struct scan_state *scan)
 static void send_request(struct scan_request *request)
 {
     struct scan_state *scan = request->scan;
-    uint64_t now_ns = myco_now_ns(scan->core->env);
-    uint64_t remaining_ms = scan->deadline_ns > now_ns ? (scan->deadline_ns - now_ns) / 1000000 : 0;
+    uint64_t remaining_ms =
+        saturating_sub(scan->deadline_ns, myco_now_ns(scan->core->env)) / 1000000;
     struct core_op *op = core_op_new(scan->core, request_kind(scan), scan->septum,
         remaining_ms ? (unsigned)remaining_ms : 1, on_response, request);
     scan->requests_in_flight++;
@@ -498,9 +498,7 @@ void myco_core_scan(struct myco_core *core, uint64_t septum,
         options->sorted || options->reverse || options->start.size || options->end.size;
     struct scan_state *scan = scan_new(
         core, is_sorted ? SORTED : PROBE, septum, options->prefix, options->timeout_ms, data);
-    scan->item_limit = !options->limit                        ? DEFAULT_SCAN_LIMIT
-                       : options->limit < CORE_SCAN_LIMIT_MAX ? options->limit
-                                                              : CORE_SCAN_LIMIT_MAX;
+    scan->item_limit = min_u64(or_default(options->limit, DEFAULT_SCAN_LIMIT), CORE_SCAN_LIMIT_MAX);
     scan->keys_only = options->keys_only;
     scan->reverse = options->reverse;
     scan->on_page = cb;

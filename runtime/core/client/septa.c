@@ -42,24 +42,19 @@ static void finish_request(struct septum_request *request, const struct myco_res
     myco_free(request);
 }
 
-static void emit_option_mismatch(struct myco_core *core, const char *name, const char *differences)
-{
-    struct event_builder event = event_builder(MYCO_EVENT_SEPTUM_DIFFERS, name);
-    event_add_text(&event, "differences", differences);
-    event_log_emit(core->event_log, &event,
-        "%s was opened with different options, which are ignored: its options remain %s", name,
-        differences);
-}
-
 /* Reports that a septum was opened with options it does not have. Logs each difference once. */
 static void report_option_mismatch(struct myco_core *core, const char *name, const char *text)
 {
     struct myco_map *reported = &core->client->logged_option_mismatches;
-    uint64_t key = myco_hash(text, strlen(text)) ^ myco_hash(name, strlen(name));
+    uint64_t key = myco_hash_str(text) ^ myco_hash_str(name);
     if (name[0] == '_' || myco_map_get(reported, key)) return;
     if (reported->count >= REPORTED_OPTION_MISMATCHES_MAX) myco_map_free(reported);
     myco_map_put(reported, key, core);
-    emit_option_mismatch(core, name, text);
+    struct event_builder event = event_builder(MYCO_EVENT_SEPTUM_DIFFERS, name);
+    event_add_text(&event, "differences", text);
+    event_log_emit(core->event_log, &event,
+        "%s was opened with different options, which are ignored: its options remain %s", name,
+        text);
 }
 
 /* Compares an existing septum's options with the requested ones. Weaker options are an error. */
@@ -211,7 +206,6 @@ static void submit_command(void *data)
     struct septum_request *request = data;
     struct myco_core *core = request->core;
     struct myco_buf body = {0};
-    uint64_t now_ms = myco_now_ms(core->env);
     uint8_t kind = MYCO_COMMAND_BARRIER;
     bool is_create = request->options_text &&
                      !myco_state_septum_named(core->state, request->name) &&
@@ -234,8 +228,7 @@ static void submit_command(void *data)
         if (request->subjects && myco_state_feature(core->state, MYCO_FEATURE_OUTBOX))
             myco_buf_str(&body, request->subjects);
     }
-    unsigned remaining_ms =
-        request->deadline_ms > now_ms ? (unsigned)(request->deadline_ms - now_ms) : 1;
+    unsigned remaining_ms = core_timeout_until(core, request->deadline_ms);
     myco_core_submit(core, kind, &body, remaining_ms, on_command_applied, request);
 }
 
@@ -243,10 +236,8 @@ static void submit_command(void *data)
 void core_septa_close(struct myco_core *core)
 {
     struct myco_result closed = {.status = MYCO_ECLOSED, .message = "the node is closing"};
-    MYCO_LIST_EACH (item, &core->client->septum_requests) {
-        struct septum_request *request = MYCO_CONTAINER(item, struct septum_request, link);
+    MYCO_LIST_EACH_OF (struct septum_request, request, &core->client->septum_requests, link)
         if (myco_timer_active(&request->timer)) finish_request(request, &closed);
-    }
 }
 
 static struct septum_request *new_request(
@@ -257,8 +248,7 @@ static struct septum_request *new_request(
     myco_list_append(&core->client->septum_requests, &request->link);
     myco_timer_init(&request->timer, core->env, submit_command, request);
     myco_text_copy(request->name, sizeof request->name, name);
-    request->deadline_ms =
-        myco_now_ms(core->env) + (timeout_ms ? timeout_ms : core->options.timeout_ms);
+    request->deadline_ms = myco_now_ms(core->env) + core_timeout_ms(core, timeout_ms);
     return request;
 }
 

@@ -373,8 +373,7 @@ void core_watches_take(struct myco_core *core, struct myco_core *old)
 
 void core_watches_close(struct myco_core *core)
 {
-    MYCO_LIST_EACH (item, &core->client->watches) {
-        struct core_watch *watch = MYCO_CONTAINER(item, struct core_watch, link);
+    MYCO_LIST_EACH_OF (struct core_watch, watch, &core->client->watches, link) {
         cancel_polls(watch);
         free_watch(watch);
     }
@@ -382,9 +381,7 @@ void core_watches_close(struct myco_core *core)
 
 bool core_watches_are_paused(struct myco_core *core)
 {
-    MYCO_LIST_EACH (item, &core->client->watches) {
-        const struct core_watch *watch = MYCO_CONTAINER(item, struct core_watch, link);
+    MYCO_LIST_EACH_OF (const struct core_watch, watch, &core->client->watches, link)
         if (watch->paused && !watch->ended) return true;
-    }
     return false;
 }

@@ -98,10 +98,8 @@ struct core_op *core_settlement_new(struct myco_core *core,
 
 bool core_attempt_on_settled(struct core_op *op, struct myco_result *result)
 {
-    struct myco_core *core = op->core;
     bool is_revoked = result->status == CORE_SETTLED_REVOKED;
-    if (core->events.on_trace)
-        core->events.on_trace("attempt", is_revoked, !op->marks, 0, core->events.data);
+    core_trace_event(op->core, "attempt", is_revoked, !op->marks, 0);
     core_attempt_end(op);
     if (op->marks) {
         *result = (struct myco_result){.message = ""};

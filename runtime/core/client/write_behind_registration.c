@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/parse_units.h"
+#include "base/slice.h"
 #include "core/client/cache_request_builders.h"
 #include "core/client/client_internal.h"
 #include "core/client/op.h"
@@ -73,9 +74,8 @@ bool core_registration_covers_change(
 bool core_registrations_must_delay(const struct core_op *op)
 {
     if (!op->is_write) return false;
-    MYCO_LIST_EACH (link, &op->core->client->registrations) {
-        const struct core_registration *registration =
-            MYCO_CONTAINER(link, struct core_registration, link);
+    MYCO_LIST_EACH_OF (
+        const struct core_registration, registration, &op->core->client->registrations, link) {
         if (registration->septum != op->original_septum_id || registration->rejected) continue;
         if (core_registration_needs_watch(registration)) continue;
         if (op->kind == MYCO_REQUEST_BATCH && !core_registration_is_complete(registration))
@@ -143,18 +143,16 @@ static void on_submitted(const struct myco_result *result, void *data)
 
 bool core_writer_has_prefix(const struct myco_writer *writer, const struct myco_buf *prefix)
 {
-    return writer->prefix.size == prefix->size &&
-           (!prefix->size || memcmp(writer->prefix.data, prefix->data, prefix->size) == 0);
+    return myco__bytes_equal(
+        myco_buf_unchecked_slice(&writer->prefix), myco_buf_unchecked_slice(prefix));
 }
 
 static void warn_if_writer_prefix_replaced(
     struct core_registration *registration, const struct myco_writer *writer)
 {
     const struct myco_buf *own_prefix = &registration->prefix, *registered_prefix = &writer->prefix;
-    bool is_displaced =
-        registered_prefix->size > own_prefix->size ||
-        (registered_prefix->size &&
-            memcmp(registered_prefix->data, own_prefix->data, registered_prefix->size) != 0);
+    bool is_displaced = !myco__bytes_start_with(
+        myco_buf_unchecked_slice(own_prefix), myco_buf_unchecked_slice(registered_prefix));
     if (is_displaced && !registration->is_replaced_by_other_prefix)
         MYCO_ERROR(registration->core->env->log, "mycel",
             "a write-behind writer no longer receives all changes under its prefix, because it was "

@@ -5,6 +5,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "consensus/leader/control_loop_backoff.h"
 #include "consensus/state/state.h"
 #include "core/common/options.h"
@@ -176,10 +177,28 @@ struct myco_features core_member_features(
 /* Returns the features from the peer's handshake, or none if that generation is not connected. */
 struct myco_features core_peer_features(uint64_t node, uint64_t generation, void *core);
 
-/* Returns the deadline `ms` after `now_ns`. If `ms` is 0, uses the node's default timeout. */
+/* Returns `ms`, or the node's default timeout if that is 0. */
+static inline unsigned core_timeout_ms(const struct myco_core *core, unsigned ms)
+{
+    return ms ? ms : core->options.timeout_ms;
+}
+
 static inline uint64_t core_deadline_ns(const struct myco_core *core, uint64_t now_ns, unsigned ms)
 {
-    return now_ns + (uint64_t)(ms ? ms : core->options.timeout_ms) * 1000000;
+    return now_ns + (uint64_t)core_timeout_ms(core, ms) * 1000000;
+}
+
+/* Returns the timeout that ends at `deadline_ms`. It is at least 1, as 0 selects the default. */
+static inline unsigned core_timeout_until(const struct myco_core *core, uint64_t deadline_ms)
+{
+    return (unsigned)or_default(saturating_sub(deadline_ms, myco_now_ms(core->env)), 1);
+}
+
+/* Reports an event to a test's checker, if there is one. */
+static inline void core_trace_event(
+    const struct myco_core *core, const char *event, uint64_t a, uint64_t b, uint64_t c)
+{
+    if (core->events.on_trace) core->events.on_trace(event, a, b, c, core->events.data);
 }
 
 void core_idle_wake_soon(struct myco_core *core); /* The slow path of core_note_activity(). */

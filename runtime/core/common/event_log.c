@@ -63,10 +63,9 @@ static void event_release(struct stored_event *event)
 void event_log_free(struct myco_event_log *event_log)
 {
     if (!event_log) return;
-    struct myco_list *link;
     myco_defer_cancel(&event_log->deferred_delivery);
-    while ((link = myco_list_pop(&event_log->followers)))
-        myco_free(MYCO_CONTAINER(link, struct event_follower, link));
+    MYCO_LIST_EACH_OF (struct event_follower, follower, &event_log->followers, link)
+        myco_free(follower);
     for (uint32_t i = 0; i < event_log->capacity; i++) event_release(event_log->ring[i]);
     myco_free(event_log->ring);
     myco_free(event_log);
@@ -163,11 +162,6 @@ void event_log_emit(
     store_event(event_log, event);
 }
 
-uint64_t event_log_last_sequence(const struct myco_event_log *event_log)
-{
-    return event_log->last;
-}
-
 static void pack_event(msgpack_packer *pack, const struct myco_event *event)
 {
     msgpack_pack_map(pack, 6);
@@ -181,22 +175,18 @@ static void pack_event(msgpack_packer *pack, const struct myco_event *event)
     msgpack_pack_str_body(pack, event->fields.data, event->fields.size);
 }
 
-void event_log_pack(const struct myco_event_log *event_log, uint64_t from, msgpack_packer *pack)
+void event_log_pack(const struct myco_event_log *event_log, msgpack_packer *pack)
 {
-    if (from < event_log->first) from = event_log->first;
-    uint64_t event_count = from > event_log->last ? 0 : event_log->last - from + 1;
-    msgpack_pack_array(pack, event_count);
-    for (uint64_t i = 0; i < event_count; i++)
-        pack_event(pack, &event_log->ring[(from + i) % event_log->capacity]->view);
+    msgpack_pack_array(pack, event_log->last + 1 - event_log->first);
+    for (uint64_t number = event_log->first; number <= event_log->last; number++)
+        pack_event(pack, &event_log->ring[number % event_log->capacity]->view);
 }
 
 static struct event_follower *find_lagging_follower(
     const struct myco_event_log *event_log, uint64_t last)
 {
-    MYCO_LIST_EACH (link, &event_log->followers) {
-        struct event_follower *follower = MYCO_CONTAINER(link, struct event_follower, link);
+    MYCO_LIST_EACH_OF (struct event_follower, follower, &event_log->followers, link)
         if (follower->next_sequence <= last) return follower;
-    }
     return NULL;
 }
 

@@ -178,12 +178,9 @@ void event_add_number(struct event_builder *builder, const char *key, uint64_t n
 void event_log_emit(struct myco_event_log *event_log, const struct event_builder *builder,
     const char *format, ...) MYCO_PRINTF(3, 4);
 
-/* Returns the newest event's number, or 0. */
-uint64_t event_log_last_sequence(const struct myco_event_log *event_log);
-/* Packs the retained events from number `from` on, as an array of maps for myco_inspect(). */
+/* Packs the retained events as an array of maps for myco_inspect(). */
 struct msgpack_packer;
-void event_log_pack(
-    const struct myco_event_log *event_log, uint64_t from, struct msgpack_packer *pack);
+void event_log_pack(const struct myco_event_log *event_log, struct msgpack_packer *pack);
 
 /* Subscribes to events in order, from number `from` on (0: all retained events). A gap in the
  * numbers means that the ring dropped events. An event is valid only during the callback, which may

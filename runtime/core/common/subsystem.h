@@ -22,8 +22,8 @@ struct core_component {
     void (*on_members)(struct myco_core *core); /* The membership changed. */
     void (*on_election)(struct myco_core *core, const struct myco_election_record *election);
     void (*on_septum)(struct myco_core *core, const struct myco_septum_record *septum);
-    void (*on_policy)(struct myco_core *core, int kind, const struct myco_policy_version *version);
-    void (*on_features)(struct myco_core *core, struct myco_features active);
+    void (*on_policy)(struct myco_core *core, int kind);
+    void (*on_features)(struct myco_core *core);
     void (*on_security)(struct myco_core *core); /* Access control or gossip keys changed. */
 
     void (*on_replica_free)(struct core_replica *replica); /* Runs before the replica is freed. */

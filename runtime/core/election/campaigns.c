@@ -100,20 +100,19 @@ static void notify_campaign(struct myco_campaign *campaign)
 
 static struct myco_campaign *first_in_bucket(const struct myco_core *core, const char *name)
 {
-    return myco_map_get(&core->election->campaigns_by_name, myco_hash(name, strlen(name)));
+    return myco_map_get(&core->election->campaigns_by_name, myco_hash_str(name));
 }
 
 static void add_to_name_index(struct myco_campaign *campaign)
 {
     struct myco_map *index = &campaign->core->election->campaigns_by_name;
-    uint64_t key = myco_hash(campaign->name, strlen(campaign->name));
-    campaign->next_in_bucket = myco_map_put(index, key, campaign);
+    campaign->next_in_bucket = myco_map_put(index, myco_hash_str(campaign->name), campaign);
 }
 
 static void remove_from_name_index(struct myco_campaign *campaign)
 {
     struct myco_map *index = &campaign->core->election->campaigns_by_name;
-    uint64_t key = myco_hash(campaign->name, strlen(campaign->name));
+    uint64_t key = myco_hash_str(campaign->name);
     MYCO_MAP_UNCHAIN(index, key, campaign, next_in_bucket);
 }
 
@@ -306,9 +305,8 @@ static bool is_unwanted_win(
 void core_campaigns_on_election(struct myco_core *core, const struct myco_election_record *election)
 {
     bool is_holder = is_own_leadership(core, election);
-    if (is_holder && core->events.on_trace)
-        core->events.on_trace("granted", election->epoch,
-            myco_hash(election->name, strlen(election->name)), 0, core->events.data);
+    if (is_holder)
+        core_trace_event(core, "granted", election->epoch, myco_hash_str(election->name), 0);
     struct myco_campaign *next;
     for (struct myco_campaign *entry = first_in_bucket(core, election->name); entry; entry = next) {
         next = entry->next_in_bucket; /* a callback may resign */
@@ -412,11 +410,12 @@ void core_campaigns_close(struct myco_core *core)
         campaign->held = false;
         if (was_held && campaign->cb) campaign->cb(&lost, campaign->data);
     }
-    struct myco_list *item;
-    while ((item = myco_list_pop(&core->election->withdrawals)))
-        myco_free(MYCO_CONTAINER(item, struct withdrawal, link));
-    while ((item = myco_list_pop(&core->election->campaigns))) {
-        struct myco_campaign *campaign = MYCO_CONTAINER(item, struct myco_campaign, link);
+    MYCO_LIST_EACH_OF (struct withdrawal, withdrawal, &core->election->withdrawals, link) {
+        myco_list_remove(&withdrawal->link);
+        myco_free(withdrawal);
+    }
+    MYCO_LIST_EACH_OF (struct myco_campaign, campaign, &core->election->campaigns, link) {
+        myco_list_remove(&campaign->link);
         myco_defer_cancel(&campaign->deferred);
         myco_timer_stop(&campaign->cooldown_timer);
         myco_free(campaign);

@@ -35,16 +35,14 @@ static void submit_if_cluster_formed(void *data)
     struct delayed_command *delayed = data;
     struct myco_core *core = delayed->core;
     struct myco_err err;
-    uint64_t now_ms = myco_now_ms(core->env);
-    bool has_expired = now_ms >= delayed->deadline_ms;
+    bool has_expired = myco_now_ms(core->env) >= delayed->deadline_ms;
     if (!has_expired && core_check_formed(core, NULL)) return;
     dequeue_command(delayed);
     if (core_check_formed(core, &err))
         fail_command(&delayed->body, err.code, err.message, delayed->cb, delayed->data);
     else
         myco_core_submit(core, delayed->kind, &delayed->body,
-            has_expired ? 1 : (unsigned)(delayed->deadline_ms - now_ms), delayed->cb,
-            delayed->data);
+            core_timeout_until(core, delayed->deadline_ms), delayed->cb, delayed->data);
     myco_free(delayed);
 }
 

@@ -32,12 +32,6 @@ static void on_lease_changed(struct myco_core *core, bool valid)
     core_locks_on_lease_change(core);
 }
 
-static void on_features_changed(struct myco_core *core, struct myco_features active)
-{
-    (void)active;
-    core_campaigns_on_features(core);
-}
-
 static void on_security_changed(struct myco_core *core)
 {
     if (core_access_data_is_missing(core))
@@ -71,7 +65,7 @@ const struct core_component core_election_component = {.open = open_elections,
     .is_idle = are_elections_idle,
     .on_lease = on_lease_changed,
     .on_election = core_campaigns_on_election,
-    .on_features = on_features_changed,
+    .on_features = core_campaigns_on_features,
     .on_security = on_security_changed,
     .take_handles = take_handles,
     .stop = core_delayed_commands_close,

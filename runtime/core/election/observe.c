@@ -32,7 +32,7 @@ static const char *describe_election_state(const struct myco_election_record *el
 static void notify_observer(
     struct myco_core_observer *observer, const struct myco_election_record *election)
 {
-    uint64_t key = myco_hash(election->name, strlen(election->name));
+    uint64_t key = myco_hash_str(election->name);
     uint64_t state_hash =
         myco_hash_mix(myco_hash_mix(election->holder, election->epoch), election->transfer_to) | 1;
     if (myco_map_put_u64(&observer->reported_state_hashes, key, state_hash) == state_hash) return;
@@ -89,7 +89,6 @@ void core_observers_take(struct myco_core *core, struct myco_core *old)
 
 void core_observers_close(struct myco_core *core)
 {
-    while (!myco_list_empty(&core->election->observers))
-        myco_core_unobserve(
-            MYCO_CONTAINER(core->election->observers.next, struct myco_core_observer, link));
+    MYCO_LIST_EACH_OF (struct myco_core_observer, observer, &core->election->observers, link)
+        myco_core_unobserve(observer);
 }

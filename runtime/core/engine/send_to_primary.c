@@ -41,7 +41,7 @@ static bool try_read_locally(struct myco_core *core, uint64_t id, struct myco_sl
 static uint64_t septum_name_hash(const struct myco_core *core, uint64_t id)
 {
     const struct myco_septum_record *septum = myco_state_septum(core->state, id);
-    return septum ? myco_hash(septum->name, strlen(septum->name)) | 1 : 0;
+    return septum ? myco_hash_str(septum->name) | 1 : 0;
 }
 
 /* Detects a rename by SWAPDB. Only a MYCO_REDIS_BY_NAME request has a `name_hash`. */

@@ -110,18 +110,7 @@ void events_on_member(
 const struct observed_election *observed_election(
     const struct myco_core *core, const char *election)
 {
-    return myco_map_get(&core->inspect->observed->elections, myco_hash(election, strlen(election)));
-}
-
-static struct observed_election *get_or_add_election(struct myco_core *core, const char *election)
-{
-    uint64_t key = myco_hash(election, strlen(election));
-    struct observed_election *observed = myco_map_get(&core->inspect->observed->elections, key);
-    if (observed) return observed;
-    observed = myco_alloc(sizeof *observed);
-    myco_text_copy(observed->name, sizeof observed->name, election);
-    myco_map_put(&core->inspect->observed->elections, key, observed);
-    return observed;
+    return myco_map_get(&core->inspect->observed->elections, myco_hash_str(election));
 }
 
 static bool has_gossip_state(
@@ -215,7 +204,9 @@ static void emit_election_won(struct myco_core *core, const struct observed_elec
 /* A leadership transfer (a release, then a grant) produces one event, when it is complete. */
 void events_on_election(struct myco_core *core, const struct myco_election_record *election)
 {
-    struct observed_election *observed = get_or_add_election(core, election->name);
+    struct observed_election *observed = myco_map_ensure(
+        &core->inspect->observed->elections, myco_hash_str(election->name), sizeof *observed);
+    if (!*observed->name) myco_text_copy(observed->name, sizeof observed->name, election->name);
     uint64_t old_leader = observed->leader;
     bool is_unchanged = old_leader == election->holder && observed->epoch == election->epoch;
     bool is_handover = old_leader && !election->holder && election->transfer_to;

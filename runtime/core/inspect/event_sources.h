@@ -12,10 +12,10 @@ void events_on_septum_changed(struct myco_core *core, const struct myco_septum_r
 void events_on_septum_deleted(struct myco_core *core, const struct myco_septum_record *septum);
 void events_on_shard(
     struct myco_core *core, const struct myco_septum_record *septum, uint32_t index);
-void events_on_policy(struct myco_core *core, int kind, const struct myco_policy_version *version);
+void events_on_policy(struct myco_core *core, int kind);
 void events_on_accepted_loss(struct myco_core *core, const struct myco_septum_record *septum,
     uint32_t count, const char *reason, uint64_t node);
-void events_on_features(struct myco_core *core, struct myco_features active);
+void events_on_features(struct myco_core *core);
 void events_on_raft_change(struct myco_core *core);
 void events_on_raft_snapshot(struct myco_core *core, bool installed, uint64_t index);
 void events_on_lease(struct myco_core *core, bool valid);

@@ -138,8 +138,7 @@ void events_on_accepted_loss(struct myco_core *core, const struct myco_septum_re
         struct core_store_lease *lease = core_store_lease(core);
         snprintf(lease->loss_report, sizeof lease->loss_report,
             "%u %s of %s lost all replicas. The writes since the last upload are lost, but none "
-            "that "
-            "was acknowledged at level=object",
+            "that was acknowledged at level=object",
             count, count == 1 ? "shard" : "shards", septum->name);
         lease->loss_ms = core->env->ops->wall_ms(core->env);
         event_log_emit(core->event_log, &event, "%s", lease->loss_report);
@@ -152,8 +151,9 @@ void events_on_accepted_loss(struct myco_core *core, const struct myco_septum_re
         *reason ? reason : "no reason was given");
 }
 
-void events_on_features(struct myco_core *core, struct myco_features active)
+void events_on_features(struct myco_core *core)
 {
+    struct myco_features active = core->state->features_active;
     struct myco_features new_features =
         myco_features_without(active, core->inspect->observed->features);
     core->inspect->observed->features = active;
@@ -188,8 +188,9 @@ static void emit_policy_failed(
         newest->change_reason ? newest->change_reason : "");
 }
 
-void events_on_policy(struct myco_core *core, int kind, const struct myco_policy_version *version)
+void events_on_policy(struct myco_core *core, int kind)
 {
+    const struct myco_policy_version *version = myco_state_policy(core->state, kind);
     const struct myco_policy_version *newest = myco_state_policy_newest(core->state, kind);
     uint64_t new_version = newest ? newest->version : 0;
     uint64_t old_version = core->inspect->observed->policy_versions[kind];

@@ -109,12 +109,11 @@ void inspect_member_role_counts(struct myco_core *core, msgpack_packer *pack)
         myco_pack_key_u64(pack, "last_copies", role_counts->sole_replicas);
         myco_pack_key_bool(pack, "unverified_files", has_unverified_files(core, node_id));
         myco_pack_key_bool(pack, "removed", myco_state_is_removed(core->state, node_id));
-        myco_free(role_counts);
     }
-    myco_map_free(&counts_by_member);
+    myco_map_free_with_values(&counts_by_member);
 }
 
 void inspect_cluster_events(struct myco_core *core, msgpack_packer *pack)
 {
-    event_log_pack(core->event_log, 0, pack);
+    event_log_pack(core->event_log, pack);
 }

@@ -68,14 +68,13 @@ void core_subject_trace_on_query(
     struct myco_core *core, uint64_t to, uint64_t trace_id, struct myco_reader *in)
 {
     struct myco_slice subject = myco_read_slice(in);
-    struct myco_buf entries = {0}, out = {0};
+    struct myco_buf entries = {0};
     if (!myco_read_done(in) || myco_subject_check_short_only(subject, NULL)) {
         MYCO_METRIC_ADD(core->env->metrics, FRAMES_REFUSED, 1);
         return;
     }
     uint32_t entry_count = encode_subscriptions(core, subject, &entries);
-    myco_buf_u8(&out, CORE_TRACE_SUBJECT_REPLY);
-    myco_buf_u64(&out, trace_id);
+    struct myco_buf out = myco_buf_message(CORE_TRACE_SUBJECT_REPLY, trace_id);
     myco_buf_u32(&out, entry_count);
     myco_buf_append(&out, &entries);
     myco_buf_free(&entries);
@@ -134,11 +133,8 @@ static void finish_trace(struct subject_trace *trace, int status)
         .value = myco_buf_as_slice(&out)};
     trace->cb(&result, trace->data);
     myco_buf_free(&out);
-    MYCO_MAP_EACH (struct traced_node, peer, &trace->traced_nodes) {
-        myco_buf_free(&peer->entries);
-        myco_free(peer);
-    }
-    myco_map_free(&trace->traced_nodes);
+    MYCO_MAP_EACH (struct traced_node, peer, &trace->traced_nodes) myco_buf_free(&peer->entries);
+    myco_map_free_with_values(&trace->traced_nodes);
     myco_buf_free(&trace->subject);
     myco_timer_stop(&trace->poll_timer);
     myco_list_remove(&trace->link);
@@ -190,25 +186,21 @@ void core_subject_trace_on_reply(
 static void add_interested_node(const struct myco_bus_interest *interest, void *data)
 {
     struct subject_trace *trace = data;
-    if (myco_map_get(&trace->traced_nodes, interest->node)) return;
-    struct traced_node *peer = myco_alloc(sizeof *peer);
-    *peer = (struct traced_node){.node = interest->node};
-    myco_map_put(&trace->traced_nodes, interest->node, peer);
+    struct traced_node *peer = myco_map_ensure(&trace->traced_nodes, interest->node, sizeof *peer);
+    peer->node = interest->node;
 }
 
 static void query_nodes(struct subject_trace *trace)
 {
     struct myco_core *core = trace->core;
     MYCO_MAP_EACH (struct traced_node, peer, &trace->traced_nodes) {
-        struct myco_buf out = {0};
         if (peer->node == core->identity.id) {
             peer->has_replied = true;
             peer->entry_count =
                 encode_subscriptions(core, myco_buf_as_slice(&trace->subject), &peer->entries);
             continue;
         }
-        myco_buf_u8(&out, CORE_TRACE_SUBJECT_QUERY);
-        myco_buf_u64(&out, trace->trace_id);
+        struct myco_buf out = myco_buf_message(CORE_TRACE_SUBJECT_QUERY, trace->trace_id);
         myco_buf_nest(&out, &trace->subject);
         core_send(core, peer->node, MYCO_MESSAGE_TRACE, &out);
     }

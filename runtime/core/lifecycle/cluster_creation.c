@@ -30,6 +30,15 @@ struct core_bootstrap {
     bool inspects_only; /* This node is a follower, and only checks why the leader is stuck. */
 };
 
+void core_bootstrap_close(struct myco_core *core)
+{
+    struct core_bootstrap *bootstrap = core->lifecycle->bootstrap;
+    if (!bootstrap) return;
+    core->lifecycle->bootstrap = NULL;
+    myco_chain_free(bootstrap->chain);
+    myco_free(bootstrap);
+}
+
 static void end_bootstrap(struct core_bootstrap *bootstrap, bool retry)
 {
     struct myco_core *core = bootstrap->core;
@@ -37,18 +46,7 @@ static void end_bootstrap(struct core_bootstrap *bootstrap, bool retry)
     if (core_store_lease(core)->claimed_incarnation && !core->member->is_founder)
         core_store_lease_set_claim(core, 0);
     core->lifecycle->bootstrap_attempt_ms = myco_now_ms(core->env);
-    core->lifecycle->bootstrap = NULL;
-    myco_chain_free(bootstrap->chain);
-    myco_free(bootstrap);
-}
-
-void core_bootstrap_close(struct myco_core *core)
-{
-    struct core_bootstrap *bootstrap = core->lifecycle->bootstrap;
-    if (!bootstrap) return;
-    myco_chain_free(bootstrap->chain);
-    myco_free(bootstrap);
-    core->lifecycle->bootstrap = NULL;
+    core_bootstrap_close(core);
 }
 
 static void submit_cluster_init(
@@ -100,9 +98,7 @@ static void on_store_probed(int status, const char *message, void *data)
     struct myco_core *core = bootstrap->core;
     /* The node is closing, and core_bootstrap_close() frees `bootstrap`. */
     if (status == MYCO_ECANCELED) return;
-    core->lifecycle->bootstrap = NULL;
-    myco_chain_free(bootstrap->chain);
-    myco_free(bootstrap);
+    core_bootstrap_close(core);
     if (status == MYCO_ENOTSUP) core_fail_node_permanently(core, status, message);
     core_schedule_state_refresh(core);
 }

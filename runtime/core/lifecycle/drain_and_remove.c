@@ -108,8 +108,7 @@ static void remove_if_no_last_copy(const struct myco_result *result, void *data)
     struct member_removal removal = *(struct member_removal *)data;
     struct myco_core *core = removal.core;
     const struct myco_member_record *record = myco_state_member(core->state, removal.id);
-    uint64_t now_ms = myco_now_ms(core->env);
-    uint64_t remaining_ms = removal.deadline_ms > now_ms ? removal.deadline_ms - now_ms : 1;
+    unsigned remaining_ms = core_timeout_until(core, removal.deadline_ms);
     struct myco_err err;
     myco_free(data);
     if (result->status == MYCO_EUNKNOWN) /* Raft sync timed out; the member was not removed. */
@@ -120,7 +119,7 @@ static void remove_if_no_last_copy(const struct myco_result *result, void *data)
     else if (check_no_last_copy(core, record, &err))
         core_call_back_with_error(err.code, err.message, removal.cb, removal.data);
     else
-        submit_removal(core, record, (unsigned)remaining_ms, removal.cb, removal.data);
+        submit_removal(core, record, remaining_ms, removal.cb, removal.data);
 }
 
 /* Without `force`, fails for a running member, because removing a voter could cost the quorum. Stop

@@ -90,13 +90,11 @@ static void end_hold(const struct myco_result *result, void *data)
     }
     struct myco_hold hold = myco_state_hold(core->state);
     struct myco_buf body = {0};
-    uint64_t now_ms = myco_now_ms(core->env);
-    uint64_t remaining_ms = request->deadline_ms > now_ms ? request->deadline_ms - now_ms : 1;
+    unsigned remaining_ms = core_timeout_until(core, request->deadline_ms);
     hold.is_ended = true;
     if (request->force) hold.elapsed_ms = MYCO_HOLD_ABSENCE_MS;
     myco_command_hold(&body, core->state, hold);
-    myco_core_submit(
-        core, MYCO_COMMAND_ACCESS, &body, (unsigned)remaining_ms, on_hold_ended, request);
+    myco_core_submit(core, MYCO_COMMAND_ACCESS, &body, remaining_ms, on_hold_ended, request);
 }
 
 void myco_core_activate_features(

@@ -182,7 +182,7 @@ static struct remaining_shards count_remaining_shards(struct myco_core *core)
     struct remaining_shards remaining = {0};
     bool is_departed = has_departed(core);
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
-        const struct myco_septum_record *septum = myco_state_septum(core->state, replica->septum);
+        const struct myco_septum_record *septum = core_septum_of(replica);
         const struct myco_shard_record *shard = septum ? &septum->shards[replica->index] : NULL;
         if (!shard || shard->from_store || !myco_set_has_in_sync(&shard->set, core->identity.id, 0))
             continue;
@@ -308,7 +308,7 @@ static void report_lost_write_behind(struct myco_core *core)
     struct myco_err *result = &core->lifecycle->leave.result;
     if (!core->joined) return;
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
-        const struct myco_septum_record *septum = myco_state_septum(core->state, replica->septum);
+        const struct myco_septum_record *septum = core_septum_of(replica);
         if (!septum || !septum->writer_count || septum->options.kind != MYCO_SEPTUM_CACHE) continue;
         const struct myco_replica_set *set = &septum->shards[replica->index].set;
         if (set->primary != core->identity.id || has_staying_replica(core, set)) continue;

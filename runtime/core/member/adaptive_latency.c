@@ -73,11 +73,9 @@ static void update_latency_estimates(struct myco_core *core)
     struct core_latency *latency = core->latency;
     struct myco_latency cluster = {0, clamp_latency(latency->disk.fsync_us / 1000, FSYNC_MS_MAX)};
     struct myco_latency voter_latency = cluster, holders = cluster;
-    const struct core_peer_latency *peer;
-    uint32_t cursor = 0, any_pause_ms = core->member->lag.pause_ms, holder_pause_ms = 0;
-    uint64_t id;
+    uint32_t any_pause_ms = core->member->lag.pause_ms, holder_pause_ms = 0;
     latency->slowest_peer = latency->rtt_us = 0;
-    while ((peer = myco_map_next(&latency->peer_latencies, &cursor, &id))) {
+    MYCO_MAP_EACH_PAIR (const struct core_peer_latency, peer, id, &latency->peer_latencies) {
         /* A slow client node delays nobody else, unless it holds a role. */
         if (!peer->needs_lease && myco_map_get(&core->state->clients, id)) continue;
         struct myco_latency peer_latency = {clamp_latency(peer->rtt_us / 1000, RTT_MS_MAX),
@@ -150,9 +148,7 @@ static void send_ping_or_pong(struct myco_core *core, uint64_t to, uint8_t kind,
 {
     const struct core_disk_health *disk = &core->latency->disk;
     const struct core_peer_latency *peer = myco_map_get(&core->latency->peer_latencies, to);
-    struct myco_buf out = {0};
-    myco_buf_u8(&out, kind);
-    myco_buf_u64(&out, pinged_ns);
+    struct myco_buf out = myco_buf_message(kind, pinged_ns);
     myco_buf_u32(&out, peer ? (uint32_t)(peer->rtt_us / 1000) : 0);
     myco_buf_u32(&out, (uint32_t)(disk->fsync_us / 1000));
     myco_buf_u8(&out,

@@ -93,8 +93,7 @@ void core_disk_health_close(struct myco_core *core)
 static uint64_t median_sync_us(const struct myco_disk_latency *latency)
 {
     uint64_t sorted_us[MYCO_DISK_SYNC_SAMPLES] = {0};
-    size_t count =
-        latency->sync_count < MYCO_DISK_SYNC_SAMPLES ? latency->sync_count : MYCO_DISK_SYNC_SAMPLES;
+    size_t count = min_u64(latency->sync_count, MYCO_DISK_SYNC_SAMPLES);
     for (size_t i = 0; i < count; i++) {
         size_t position = i;
         for (; position > 0 && sorted_us[position - 1] > latency->sync_us[i]; position--)

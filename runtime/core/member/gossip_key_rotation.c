@@ -15,6 +15,7 @@
  * not even the leader can decrypt the ring, the cluster was restored with other keys, which then
  * become the ring. */
 #include "core/member/gossip_key_rotation.h"
+#include "base/array.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -305,8 +306,7 @@ static int apply_key_ring_change(
     if (index == 0)
         return myco_err(err, MYCO_EBUSY,
             "cannot remove the key that encrypts gossip: switch to another key first");
-    memmove(&ring->keys[index], &ring->keys[index + 1], (ring->count - index - 1) * sizeof key);
-    ring->count--;
+    MYCO_ARRAY_REMOVE(ring->keys, ring->count, index, 1);
     return 0;
 }
 

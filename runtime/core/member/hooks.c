@@ -28,17 +28,9 @@ static void on_member_changed(
     on_members_changed(core);
 }
 
-static void on_policy_changed(
-    struct myco_core *core, int kind, const struct myco_policy_version *version)
+static void on_policy_changed(struct myco_core *core, int kind)
 {
-    (void)version;
     if (kind == MYCO_POLICY_TOPOLOGY) core_topology_changed(core);
-}
-
-static void on_features_changed(struct myco_core *core, struct myco_features active)
-{
-    (void)active;
-    core_topology_changed(core);
 }
 
 static void after_tick(struct myco_core *core)
@@ -70,6 +62,6 @@ const struct core_component core_member_component = {.open = open_membership,
     .on_members = on_members_changed,
     .on_election = core_topology_on_election,
     .on_policy = on_policy_changed,
-    .on_features = on_features_changed,
+    .on_features = core_topology_changed,
     .stop = stop_membership,
     .free = free_member_state};

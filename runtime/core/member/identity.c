@@ -32,8 +32,8 @@ int myco_identity_read(struct myco_disk *disk, struct myco_identity *identity, s
 
 struct myco_identity myco_identity_of_new_client(struct myco_env *env, const char *cluster)
 {
-    struct myco_identity identity = {.generation = MYCO_CLIENT_GENERATION,
-        .cluster_name_hash = myco_hash(cluster, strlen(cluster))};
+    struct myco_identity identity = {
+        .generation = MYCO_CLIENT_GENERATION, .cluster_name_hash = myco_hash_str(cluster)};
     while (!identity.id) identity.id = myco_random_u64(env);
     return identity;
 }
@@ -42,7 +42,7 @@ int myco_identity_load(struct myco_disk *disk, struct myco_env *env, const char 
     struct myco_identity *identity, struct myco_err *err)
 {
     memset(identity, 0, sizeof *identity);
-    uint64_t hash = myco_hash(cluster, strlen(cluster));
+    uint64_t hash = myco_hash_str(cluster);
     int rc = myco_identity_read(disk, identity, err);
     if (rc) return rc;
     if (identity->id && identity->cluster_name_hash != hash)

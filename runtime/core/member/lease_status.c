@@ -142,14 +142,11 @@ static bool is_measured_member(
 
 static void pack_peer_latencies(struct myco_core *core, msgpack_packer *pack)
 {
-    const struct core_peer_latency *peer;
-    uint32_t cursor = 0, count = 0;
-    uint64_t id;
-    while ((peer = myco_map_next(&core->latency->peer_latencies, &cursor, &id)))
+    uint32_t count = 0;
+    MYCO_MAP_EACH_PAIR (const struct core_peer_latency, peer, id, &core->latency->peer_latencies)
         count += is_measured_member(core, id, peer);
     msgpack_pack_array(pack, count);
-    cursor = 0;
-    while ((peer = myco_map_next(&core->latency->peer_latencies, &cursor, &id))) {
+    MYCO_MAP_EACH_PAIR (const struct core_peer_latency, peer, id, &core->latency->peer_latencies) {
         if (!is_measured_member(core, id, peer)) continue;
         msgpack_pack_map(pack, 2);
         myco_pack_key_str(pack, "name", core_node_name(core, id));

@@ -84,8 +84,7 @@ static void on_policy_failed(struct core_policy_state *policy, int kind, const c
     failure->version = version->version;
     failure->reason = myco_strdup(reason);
     uint32_t member_count = core->state->members.count;
-    uint64_t jitter_ms =
-        member_count < ROLLBACK_JITTER_MS_MAX ? member_count : ROLLBACK_JITTER_MS_MAX;
+    uint64_t jitter_ms = min_u64(member_count, ROLLBACK_JITTER_MS_MAX);
     if (!myco_timer_active(&policy->timer))
         myco_timer_start(&policy->timer,
             member_count > JITTER_CLUSTER_SIZE_MIN ? myco_random_below(core->env, jitter_ms) : 0,

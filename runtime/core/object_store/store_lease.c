@@ -61,7 +61,7 @@ static struct lease_summary summarize_leases(
         if (!incarnation_of(key) || incarnation_of(key) == ignored_incarnation) continue;
         uint64_t period_ms = (uint32_t)strtoul(strrchr(key, '-') + 1, NULL, 10);
         if (period_ms > leases.period_ms) leases.period_ms = period_ms;
-        leases.signature = myco_hash_mix(leases.signature, myco_hash(key, strlen(key))) | 1;
+        leases.signature = myco_hash_mix(leases.signature, myco_hash_str(key)) | 1;
         leases.newest_key = key;
     }
     return leases;

@@ -180,8 +180,7 @@ void core_store_pack_status(struct myco_core *core, unsigned extra_fields, msgpa
     myco_pack_key_bool(pack, "bound", core->state->store.bound_incarnation != 0);
     myco_pack_key_bool(pack, "released", core->state->store.is_detached);
     myco_pack_key_bool(pack, "writer", store_is_manifest_writer(core));
-    myco_pack_str(pack, "rejected");
-    msgpack_pack_array(pack, store->rejected_count);
+    myco_pack_key_array(pack, "rejected", store->rejected_count);
     for (uint32_t i = 0; i < store->rejected_count; i++) {
         msgpack_pack_map(pack, 2);
         myco_pack_key_str(pack, "node", store->rejected[i].name);

@@ -159,7 +159,7 @@ static void start_deliveries(void *data)
     struct myco_core *core = replica->core;
     if (core->leaving || !core_outbox_is_current(outbox) || !myco_shard_is_serving(replica->shard))
         return;
-    bool is_object_level = myco_state_septum(core->state, replica->septum)->options.object_level;
+    bool is_object_level = core_septum_of(replica)->options.object_level;
     uint64_t applied_offset = myco_shard_applied_offset(replica->shard),
              now_ms = myco_now_ms(core->env);
     uint64_t version_max = is_object_level ? core_backup_backed_up_offset(replica) : applied_offset;
@@ -170,8 +170,7 @@ static void start_deliveries(void *data)
         if (!lane->target_septum && lane->kind != CORE_OUTBOX_MESSAGE)
             core_timed_create_septum(core);
         if (!lane->target_septum || lane->op || now_ms < lane->retry_at_ms) continue;
-        lane->entries_in_flight =
-            count_deliverable(lane, version_max < applied_offset ? version_max : applied_offset);
+        lane->entries_in_flight = count_deliverable(lane, min_u64(version_max, applied_offset));
         if (lane->entries_in_flight) {
             send_delivery(lane, is_object_level, version_floor);
         } else if (core_lane_first(lane)->version <= applied_offset) {

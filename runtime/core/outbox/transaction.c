@@ -161,7 +161,7 @@ int core_serve_transaction(struct core_replica *replica, const struct core_reque
 {
     struct myco_core *core = replica->core;
     const struct myco_fence *fence = &request->fence;
-    const struct myco_septum_record *septum = myco_state_septum(core->state, replica->septum);
+    const struct myco_septum_record *septum = core_septum_of(replica);
     if (!septum) return MYCO_ENOTFOUND;
     if (fence->name && septum->options.kind != MYCO_SEPTUM_DURABLE) return MYCO_ENOTSUP;
     if (fence->name && core_fence_newer_epoch(core, fence)) return MYCO_EFENCED;

@@ -375,16 +375,14 @@ static void pack_lost_shard(msgpack_packer *pack, const struct core_loss_request
     myco_pack_key_u64(pack, "shard", lost->loss.index);
     myco_pack_key_u64(pack, "hypha", lost->loss.index);
     myco_pack_key_u64(pack, "epoch", lost->loss.epoch);
-    myco_pack_str(pack, "in_sync");
-    msgpack_pack_array(pack, set->in_sync_count);
+    myco_pack_key_array(pack, "in_sync", set->in_sync_count);
     for (uint8_t i = 0; i < set->in_sync_count; i++) {
         bool certain;
         msgpack_pack_map(pack, 2);
         myco_pack_key_str(pack, "node", core_member_name_or(core, set->in_sync[i].node, "?"));
         myco_pack_key_str(pack, "state", describe_node_state(core, set->in_sync[i].node, &certain));
     }
-    myco_pack_str(pack, "copies");
-    msgpack_pack_array(pack, lost->replica_count);
+    myco_pack_key_array(pack, "copies", lost->replica_count);
     for (uint32_t i = 0; i < lost->replica_count; i++) {
         msgpack_pack_map(pack, 4);
         myco_pack_key_str(pack, "node", core_member_name_or(core, lost->replicas[i].node, "?"));

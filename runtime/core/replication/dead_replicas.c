@@ -42,7 +42,7 @@ void core_replicas_remove_dead(struct myco_core *core)
  * the set: the LEAVE command never removes a set's only member. */
 static bool is_last_reachable_replica(struct myco_core *core, const struct core_replica *replica)
 {
-    const struct myco_septum_record *septum = myco_state_septum(core->state, replica->septum);
+    const struct myco_septum_record *septum = core_septum_of(replica);
     const struct myco_replica_set *set = myco_shard_replica_set(replica->shard);
     if (!septum || septum->options.kind != MYCO_SEPTUM_DURABLE || set->in_sync_count < 2)
         return false;

@@ -73,9 +73,8 @@ static void on_members_changed(struct myco_core *core)
     core_activate_all_replicas(core);
 }
 
-static void on_features_changed(struct myco_core *core, struct myco_features active)
+static void on_features_changed(struct myco_core *core)
 {
-    (void)active;
     core_compare_enable_if_active(core);
     core_activate_all_replicas(core);
 }

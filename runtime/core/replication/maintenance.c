@@ -45,7 +45,7 @@ bool core_indexing_blocks_readiness(struct myco_core *core, char *reason, size_t
 static bool needs_handover_or_backup(struct core_replica *replica)
 {
     struct myco_core *core = replica->core;
-    const struct myco_septum_record *septum = myco_state_septum(core->state, replica->septum);
+    const struct myco_septum_record *septum = core_septum_of(replica);
     if (!septum || !core_replica_is_primary(replica)) return false;
     const struct myco_shard_record *record = &septum->shards[replica->index];
     if (record->target_count && record->target_nodes[0] != core->identity.id) return true;

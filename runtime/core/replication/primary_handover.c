@@ -110,7 +110,7 @@ static uint64_t handover_key(const struct core_replica *replica, uint64_t succes
 static uint64_t find_successor(
     struct myco_core *core, const struct core_replica *replica, enum handover_urgency urgency)
 {
-    const struct myco_septum_record *septum = myco_state_septum(core->state, replica->septum);
+    const struct myco_septum_record *septum = core_septum_of(replica);
     const struct myco_replica_set *set = myco_shard_replica_set(replica->shard);
     if (!septum || replica->loading_epoch || set->primary != core->identity.id) return 0;
     const struct myco_shard_record *record = &septum->shards[replica->index];
@@ -202,7 +202,7 @@ bool core_hand_over_primaries(struct myco_core *core, bool move_all, struct myco
         }
         sealed_count++;
         const struct myco_replica_set *set = myco_shard_replica_set(replica->shard);
-        const char *name = myco_state_septum(core->state, replica->septum)->name;
+        const char *name = core_septum_of(replica)->name;
         myco_progress_record_wait(&core->progress, MYCO_LOOP_HANDOVER,
             myco_hash_mix(replica->journal_stream, set->epoch), name, 1);
         bool is_flushed = core_write_buffer_close(replica);

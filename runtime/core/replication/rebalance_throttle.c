@@ -222,7 +222,7 @@ void core_moves_pack_delay_reasons(struct myco_core *core, msgpack_packer *pack)
     uint32_t obstacle_count = 0;
     myco_pack_init(&entries_packer, &entries);
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
-        const struct myco_septum_record *septum = myco_state_septum(core->state, replica->septum);
+        const struct myco_septum_record *septum = core_septum_of(replica);
         if (septum && core_replica_is_primary(replica))
             obstacle_count += pack_transfer_delays(replica, septum, &ledger, &entries_packer);
     }
@@ -267,8 +267,7 @@ void core_moves_record_progress(struct myco_core *core)
     uint64_t sent =
         __atomic_load_n(&core->env->metrics->values[MYCO_METRIC_MOVED_BYTES], __ATOMIC_RELAXED);
     CORE_EACH_ACTIVE (replica, core)
-        if (!septum && awaits_joining_replica(replica))
-            septum = myco_state_septum(core->state, replica->septum);
+        if (!septum && awaits_joining_replica(replica)) septum = core_septum_of(replica);
     myco_progress_record_wait(&core->progress, MYCO_LOOP_MOVES, 0, septum ? septum->name : "",
         septum ? UINT64_MAX - sent : 0);
 }

@@ -68,8 +68,7 @@ static void pack_shard(msgpack_packer *pack, const struct core_comparison *compa
         comparison->conflict_node ? "diverged"
         : incomplete              ? "incomplete"
                                   : "waiting");
-    myco_pack_str(pack, "nodes");
-    msgpack_pack_array(pack, node_count);
+    myco_pack_key_array(pack, "nodes", node_count);
     for (uint8_t i = 0; i < node_count; i++)
         myco_pack_str(pack, core_member_name_or(replica->core, node_ids[i], "?"));
 }

@@ -89,8 +89,8 @@ static void on_write_complete(uint64_t token, int status, uint64_t version, void
                    : "the write was applied, but fewer replicas than min_in_sync have it");
         return;
     }
-    if (needs_confirm && status == 0 && core->events.on_trace)
-        core->events.on_trace("confirm", replica->journal_stream, version, 0, core->events.data);
+    if (needs_confirm && status == 0)
+        core_trace_event(core, "confirm", replica->journal_stream, version, 0);
     if (status == 0 && core_backup_delay_ack(replica, token, version)) return;
     core_serve_complete(core, token, status, version);
 }
@@ -123,7 +123,7 @@ static bool may_rejoin(uint64_t node, uint64_t generation, void *data)
 {
     struct core_replica *replica = data;
     struct myco_core *core = replica->core;
-    const struct myco_septum_record *septum = myco_state_septum(core->state, replica->septum);
+    const struct myco_septum_record *septum = core_septum_of(replica);
     return !septum || core->leaving || core_has_too_few_in_sync_replicas(replica, septum) ||
            !myco_progress_backoff_ms(
                &core->progress, MYCO_LOOP_IN_SYNC, replica_key(replica, node, generation));
@@ -206,8 +206,7 @@ static void on_commit(
     backup_upload_backlog_on_commit(replica, write);
     if (replica->sender && !write->is_internal && write->key.size)
         core_sender_on_commit(replica->sender, write, time_ms);
-    if (core->events.on_trace)
-        core->events.on_trace("commit", replica->journal_stream, epoch, offset, core->events.data);
+    core_trace_event(core, "commit", replica->journal_stream, epoch, offset);
 }
 
 static void interrupt_direct_reads(void *data)
@@ -315,7 +314,7 @@ static void send_raft_read_barrier(struct myco_core *core)
  * are lost permanently, it may be the best copy that is left (replication/accept_loss.c). */
 static bool may_be_last_surviving_copy(struct myco_core *core, const struct core_replica *replica)
 {
-    const struct myco_septum_record *septum = myco_state_septum(core->state, replica->septum);
+    const struct myco_septum_record *septum = core_septum_of(replica);
     if (!septum || septum->options.kind != MYCO_SEPTUM_DURABLE) return false;
     return core_replica_set_is_unreachable(core, &septum->shards[replica->index].set);
 }
@@ -425,9 +424,8 @@ void core_replica_reconcile(
         replica->primary_since_ms = myco_now_ms(core->env);
         MYCO_DEBUG(core->env->log, "mycel", "primary", "septum=%s hypha=%u", septum->name, index);
     }
-    if (core->events.on_trace && record->set.primary == self)
-        core->events.on_trace(
-            "primary", stream, record->set.epoch, record->set.version, core->events.data);
+    if (record->set.primary == self)
+        core_trace_event(core, "primary", stream, record->set.epoch, record->set.version);
 }
 
 /* Deletes the replicas of deleted septa. A node that was offline during a deletion still has them:
@@ -569,7 +567,7 @@ void core_replicas_close(struct myco_core *core)
  * data meanwhile. This function deletes the old data if both would not fit into memory. */
 static void drop_old_data_if_no_room(struct myco_core *core, struct core_replica *replica)
 {
-    struct myco_septum_record *septum = myco_state_septum(core->state, replica->septum);
+    struct myco_septum_record *septum = core_septum_of(replica);
     uint32_t index = replica->index;
     uint64_t bytes = myco_table_bytes(myco_shard_table(replica->shard));
     if (!septum || !bytes || core_memory_has_room_for(core, bytes)) return;

@@ -14,8 +14,7 @@
 static void on_septum_changed(const struct myco_result *result, void *data)
 {
     struct myco_core *core = data;
-    (void)
-        result; /* A failure is ignored: the callers repeat the change until it has taken effect. */
+    (void)result; /* The callers repeat a failed change until it has taken effect. */
     core->scheduler->is_changing_timed_septum = false;
 }
 
@@ -45,7 +44,8 @@ static bool route_request(struct core_op *op)
     uint8_t verb = op->value.size ? op->value.data[0] : 0;
     bool is_take_job = verb == MYCO_TIMED_TAKE || verb == MYCO_TIMED_TAKE_AHEAD;
     if (is_take_job && core->leave_stage != LEAVE_NONE) {
-        core_op_finish_or_retry(op, MYCO_ECLOSED, "cannot take a job: the node is closing", 0);
+        core_op_on_result(
+            op, &(struct myco_result){MYCO_ECLOSED, "cannot take a job: the node is closing"});
         return false;
     }
     if (septum) {
@@ -53,8 +53,8 @@ static bool route_request(struct core_op *op)
         return true;
     }
     if (!op->is_write) { /* The septum _timed does not exist yet, so a query finds nothing. */
-        core_op_finish_or_retry(
-            op, MYCO_ENOTFOUND, "no delayed messages, schedules or jobs exist", 0);
+        core_op_on_result(op,
+            &(struct myco_result){MYCO_ENOTFOUND, "no delayed messages, schedules or jobs exist"});
         return false;
     }
     core_timed_create_septum(core);
@@ -133,9 +133,7 @@ static void query_next_shard(struct list_request *listing)
     struct myco_core *core = listing->core;
     const struct myco_septum_record *septum =
         myco_state_septum_named(core->state, CORE_TIMED_SEPTUM);
-    uint64_t now_ns = myco_now_ns(core->env);
-    uint64_t remaining_ms =
-        listing->deadline_ns > now_ns ? (listing->deadline_ns - now_ns) / 1000000 : 0;
+    uint64_t remaining_ms = saturating_sub(listing->deadline_ns, myco_now_ns(core->env)) / 1000000;
     struct core_op *op = core_op_new(core, MYCO_REQUEST_TIMED, 0,
         remaining_ms ? (unsigned)remaining_ms : 1, on_shard_listed, listing);
     listing->shard_count = septum ? septum->options.shard_count : 1;
@@ -156,8 +154,7 @@ void myco_core_timed_list(struct myco_core *core, const struct myco_timed_reques
     listing->limit = capped_request.list_limit;
     listing->cb = cb;
     listing->data = data;
-    listing->deadline_ns = myco_now_ns(core->env) +
-                           (uint64_t)(timeout_ms ? timeout_ms : core->options.timeout_ms) * 1000000;
+    listing->deadline_ns = core_deadline_ns(core, myco_now_ns(core->env), timeout_ms);
     myco_timed_request_write(&capped_request, &listing->request);
     query_next_shard(listing);
 }

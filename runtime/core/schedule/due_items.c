@@ -1,4 +1,5 @@
 /* Processes the items that are due on a shard's primary. */
+#include "base/slice.h"
 #include "core/object_store/uploads.h"
 #include "core/schedule/schedule_internal.h"
 
@@ -77,13 +78,12 @@ static void on_item_fired(int status, void *data)
 
 static bool is_firing(const struct core_replica *replica, struct myco_slice key, uint64_t version)
 {
-    MYCO_LIST_EACH (link, &replica->core->scheduler->firings_in_flight) {
-        const struct timed_firing *firing = MYCO_CONTAINER(link, struct timed_firing, link);
+    MYCO_LIST_EACH_OF (
+        const struct timed_firing, firing, &replica->core->scheduler->firings_in_flight, link)
         if (firing->septum == replica->septum && firing->shard == replica->index &&
-            firing->version == version && firing->key_size == key.size &&
-            memcmp(firing->key, key.data, key.size) == 0)
+            firing->version == version &&
+            myco__bytes_equal(myco_bytes(firing->key, firing->key_size), key))
             return true;
-    }
     return false;
 }
 

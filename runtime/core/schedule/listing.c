@@ -21,8 +21,7 @@ static const char *const missed_policy_names[] = {"once", "skip", "all"};
 
 static void pack_text(msgpack_packer *pack, const char *key, struct myco_slice text)
 {
-    myco_pack_str(pack, key);
-    myco_pack_slice(pack, text);
+    myco_pack_key_slice(pack, key, text);
 }
 
 static void pack_payload(msgpack_packer *pack, struct myco_slice data, bool is_requested)

@@ -120,7 +120,7 @@ void core_attempts_track(struct myco_core *core, const struct myco_schedule *req
     struct tracked_job_request *operation = myco_alloc(sizeof *operation);
     *operation = (struct tracked_job_request){.core = core,
         .verb = request->verb,
-        .job_hash = myco_hash(key, strlen(key)),
+        .job_hash = myco_hash_str(key),
         .fence = request->fence,
         .cb = *cb,
         .data = *data};
@@ -133,7 +133,7 @@ void core_attempts_track(struct myco_core *core, const struct myco_schedule *req
 
 static struct job_attempt *attempt_at(struct myco_core *core, const char *key)
 {
-    return myco_map_get(&core->scheduler->attempts->open_by_job, myco_hash(key, strlen(key)));
+    return myco_map_get(&core->scheduler->attempts->open_by_job, myco_hash_str(key));
 }
 
 uint64_t core_attempts_on_successor(struct myco_core *core, const char *key)

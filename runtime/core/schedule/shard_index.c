@@ -162,7 +162,7 @@ struct myco_timed_context core_timed_make_context(struct core_replica *replica)
 const struct myco_zone *core_timed_load_zone(const char *name, struct myco_err *err, void *data)
 {
     struct myco_core *core = data;
-    uint64_t hash = myco_hash(name, strlen(name));
+    uint64_t hash = myco_hash_str(name);
     struct myco_zone *zone = myco_map_get(&core->scheduler->time_zones, hash);
     if (zone) return zone;
     zone = myco_zone_read(name, err);
@@ -170,19 +170,14 @@ const struct myco_zone *core_timed_load_zone(const char *name, struct myco_err *
     return zone;
 }
 
-static uint64_t time_until(uint64_t due_ms, uint64_t now_ms)
-{
-    return due_ms > now_ms ? due_ms - now_ms : 0;
-}
-
 void core_timed_arm_timer(struct core_replica *replica)
 {
     struct myco_core *core = replica->core;
     uint64_t due_ms = myco_due_index_next_ms(replica->due_index->items);
     uint64_t queues_ms = myco_job_queues_next_ms(core_timed_queues(replica));
-    uint64_t delay_ms = due_ms ? time_until(due_ms, core_expiry_now(replica)) : UINT64_MAX;
+    uint64_t delay_ms = due_ms ? saturating_sub(due_ms, core_expiry_now(replica)) : UINT64_MAX;
     if (queues_ms != UINT64_MAX)
-        delay_ms = min_u64(delay_ms, time_until(queues_ms, myco_elapsed_ms(core->env)));
+        delay_ms = min_u64(delay_ms, saturating_sub(queues_ms, myco_elapsed_ms(core->env)));
     if (delay_ms == UINT64_MAX) return;
     uint64_t due_ns = myco_now_ns(core->env) + delay_ms * 1000000;
     if (myco_timer_active(&core->scheduler->due_timer) && core->scheduler->due_at_ns <= due_ns)

@@ -143,7 +143,7 @@ int core_serve_decoded_change(struct myco_core *core, struct core_replica *repli
     const struct myco_change *change, const struct myco_fence *fence,
     const struct core_token *token)
 {
-    const struct myco_septum_record *septum = myco_state_septum(core->state, replica->septum);
+    const struct myco_septum_record *septum = core_septum_of(replica);
     const char *reason;
     if (!septum) return MYCO_ENOTFOUND;
     int rc = core_change_check(change, core->options.value_size_max, &reason);

@@ -100,7 +100,7 @@ static void open_direct_read_gate(const struct core_reads *reads, struct core_ga
     STORE_RELEASE(&gate->sequence, gate->sequence + 1);
 }
 
-static struct core_gate *find_gate(const struct myco_core *core, uint64_t septum, uint32_t shard)
+struct core_gate *core_gate_find(const struct myco_core *core, uint64_t septum, uint32_t shard)
 {
     struct core_gates *gates = core_gates_find(core, septum);
     return gates ? &gates->gates[shard] : NULL;
@@ -108,7 +108,8 @@ static struct core_gate *find_gate(const struct myco_core *core, uint64_t septum
 
 struct core_gate *core_gate_of(struct core_replica *replica)
 {
-    if (!replica->gate) replica->gate = find_gate(replica->core, replica->septum, replica->index);
+    if (!replica->gate)
+        replica->gate = core_gate_find(replica->core, replica->septum, replica->index);
     return replica->gate;
 }
 
@@ -157,7 +158,7 @@ void core_gate_open_for_stale_reads(struct myco_core *core, uint64_t septum, uin
     struct myco_table *table, enum core_direct_read_source kind, uint64_t time_floor_ms,
     uint64_t until_ns)
 {
-    struct core_gate *gate = find_gate(core, septum, shard);
+    struct core_gate *gate = core_gate_find(core, septum, shard);
     const struct myco_septum_record *record = myco_state_septum(core->state, septum);
     uint64_t idle_report_ms = record ? core_idle_report_interval_ms(&record->options) : 0;
     if (core_has_unsettled_write(core, septum, shard)) return;
@@ -199,7 +200,7 @@ bool core_gate_take_unrecorded_reply(struct core_gate *gate)
 
 void core_gate_close_by_index(struct myco_core *core, uint64_t septum, uint32_t shard)
 {
-    close_direct_read_gate(find_gate(core, septum, shard));
+    close_direct_read_gate(core_gate_find(core, septum, shard));
 }
 
 void core_gate_close(struct core_replica *replica)
@@ -221,7 +222,7 @@ void core_gate_close_without_calling_shard(struct core_replica *replica)
 void core_gate_set_direct_route(struct myco_core *core, const struct myco_septum_record *septum,
     uint32_t shard, uint64_t primary, bool is_write)
 {
-    struct core_gate *gate = find_gate(core, septum->id, shard);
+    struct core_gate *gate = core_gate_find(core, septum->id, shard);
     if (!gate || septum->options.read_mode != MYCO_READ_PRIMARY ||
         (is_write && septum->options.object_level))
         return;
@@ -233,7 +234,7 @@ void core_gate_set_direct_route(struct myco_core *core, const struct myco_septum
 
 void core_gate_clear_direct_route(struct myco_core *core, uint64_t septum, uint32_t shard)
 {
-    struct core_gate *gate = find_gate(core, septum, shard);
+    struct core_gate *gate = core_gate_find(core, septum, shard);
     if (!gate) return;
     STORE_RELAXED(&gate->read_primary, 0);
     STORE_RELAXED(&gate->write_primary, 0);

@@ -37,8 +37,7 @@ static bool write_processor_input(const struct myco_septum_record *septum,
         myco_pack_str(&pack, "args");
         msgpack_pack_object(&pack, call.data.via.array.ptr[1]);
         myco_pack_key_str(&pack, "septum", septum->name);
-        myco_pack_str(&pack, "key");
-        myco_pack_slice(&pack, change->key);
+        myco_pack_key_slice(&pack, "key", change->key);
         myco_pack_key_u64(&pack, "now_ms", input->now_ms);
         if (input->item) {
             bool marked = core_lua_has_value_marker(input->item->value);

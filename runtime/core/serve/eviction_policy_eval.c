@@ -1,6 +1,6 @@
 /* Evaluates the `eviction` policy when a cache with a size limit first appears on this node, or its
  * options or the policy change. The result is cached, so writes never run the policy. */
-#include "core/common/policy_call.h"
+#include "consensus/state/policy_msgpack.h"
 #include "core/serve/serve_internal.h"
 
 #define DEFAULT_EVICT_SAMPLES 12 /* The entries sampled to choose one victim. */
@@ -51,7 +51,8 @@ void core_eviction_policy_evaluate(struct myco_core *core, const struct myco_sep
     eviction->evaluated_options_version = septum->options_version + 1;
     if (!myco_policy_decides(&core->options.policy, core->state, MYCO_POLICY_EVICTION)) return;
     write_policy_input(septum, &call.input);
-    const msgpack_object *result = core_policy_call_run(&call, core, MYCO_POLICY_EVICTION);
+    const msgpack_object *result =
+        myco_policy_call_run(&call, &core->options.policy, MYCO_POLICY_EVICTION);
     if (result)
         read_policy_result(result, eviction);
     else

@@ -60,10 +60,8 @@ static bool is_idle(struct myco_core *core)
     return true;
 }
 
-static void on_policy_changed(
-    struct myco_core *core, int kind, const struct myco_policy_version *version)
+static void on_policy_changed(struct myco_core *core, int kind)
 {
-    (void)version;
     if (kind != MYCO_POLICY_EVICTION) return;
     core_eviction_policy_changed(core);
     core_activate_all_replicas(core);

@@ -137,8 +137,7 @@ void core_hot_keys_pack(struct myco_core *core, struct msgpack_packer *pack)
         uint64_t certain_count = (uint64_t)(key->count - key->error) * SAMPLE_ONE_IN;
         msgpack_pack_map(pack, 5);
         myco_pack_key_str(pack, "septum", septum ? septum->name : "?");
-        myco_pack_str(pack, "key");
-        myco_pack_slice(pack, myco_bytes(key->key, key->key_size));
+        myco_pack_key_slice(pack, "key", myco_bytes(key->key, key->key_size));
         myco_pack_key_u64(pack, "shard", key->shard);
         myco_pack_key_u64(pack, "hypha", key->shard);
         myco_pack_key_u64(

@@ -7,7 +7,7 @@
 
 uint32_t core_name_tag(const char *name)
 {
-    return (uint32_t)myco_hash(name, strlen(name)) | 1;
+    return (uint32_t)myco_hash_str(name) | 1;
 }
 
 uint32_t core_current_name_tag(const struct myco_core *core, uint64_t id)

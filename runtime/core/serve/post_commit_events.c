@@ -47,7 +47,7 @@ static void add_deletion_events(struct myco_buf *effects, const struct myco_sept
 int core_drop_key(
     struct myco_core *core, struct core_replica *replica, const struct myco_write *drop)
 {
-    const struct myco_septum_record *septum = myco_state_septum(core->state, replica->septum);
+    const struct myco_septum_record *septum = core_septum_of(replica);
     struct core_token token = {0}; /* Nobody waits for the result. */
     if (septum && septum->options.has_collections && core_has_key_listeners(core, septum)) {
         token.reply = myco_alloc(sizeof *token.reply);

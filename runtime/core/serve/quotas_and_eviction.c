@@ -43,7 +43,7 @@ struct core_septum_stats *core_septum_stats(struct myco_core *core, uint64_t sep
 static const struct myco_septum_options *options_of(
     const struct myco_core *core, const struct core_replica *replica)
 {
-    const struct myco_septum_record *septum = myco_state_septum(core->state, replica->septum);
+    const struct myco_septum_record *septum = core_septum_of(replica);
     return septum ? &septum->options : NULL;
 }
 
@@ -521,7 +521,7 @@ void core_evict_down_to_limits(struct core_replica *replica)
 
 void core_limits_tick(struct myco_core *core, struct core_replica *replica)
 {
-    const struct myco_septum_record *septum = myco_state_septum(core->state, replica->septum);
+    const struct myco_septum_record *septum = core_septum_of(replica);
     if (!septum) return;
     const struct myco_septum_options *options = &septum->options;
     bool may_evict =

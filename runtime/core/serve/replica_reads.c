@@ -66,8 +66,7 @@ static void renew_read_leases(void *data)
     struct myco_core *core = data;
     struct core_read_leases *leases = &core->serve->read_leases;
     uint64_t now_ms = myco_now_ms(core->env), held_count = 0;
-    MYCO_LIST_EACH (link, &leases->replicas) {
-        struct core_replica *replica = MYCO_CONTAINER(link, struct core_replica, read_lease_link);
+    MYCO_LIST_EACH_OF (struct core_replica, replica, &leases->replicas, read_lease_link) {
         if (__atomic_exchange_n(&myco_shard_unapplied_keys(replica->shard)->was_recently_read,
                 false, __ATOMIC_RELAXED))
             request_read_lease(replica);

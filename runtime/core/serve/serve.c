@@ -122,7 +122,7 @@ static int log_writes_with_backlog(struct myco_core *core, struct core_replica *
 static int log_at_frozen_time(struct myco_core *core, struct core_replica *replica,
     const struct myco_write *write, size_t group_size, const struct core_token *token)
 {
-    const struct myco_septum_record *septum = myco_state_septum(core->state, replica->septum);
+    const struct myco_septum_record *septum = core_septum_of(replica);
     bool has_write_behind = septum && septum->writer_count;
     myco_shard_freeze_time(replica->shard);
     int rc = (has_write_behind ? log_writes_with_backlog : log_writes)(
@@ -147,7 +147,7 @@ int core_serve_write(struct myco_core *core, struct core_replica *replica, enum 
     struct myco_slice key, struct myco_slice value, const struct myco_put_options *options,
     const struct core_token *token)
 {
-    const struct myco_septum_record *septum = myco_state_septum(core->state, replica->septum);
+    const struct myco_septum_record *septum = core_septum_of(replica);
     if (!septum) return MYCO_ENOTFOUND;
     if (key.size == 0) return MYCO_EINVAL;
     size_t value_size = 0;
@@ -251,8 +251,8 @@ void core_serve_complete_with_reason(
     /* The prepared reply is sent only with its own status, and not if the shard rejected it. */
     bool sends_reply = reply && (!status || (is_read_only && status == MYCO_ECONFLICT));
     if (sends_reply && status) status = reply->status, reason = reply->message;
-    if (core->events.on_trace && !status && !is_read_only && !is_settlement)
-        core->events.on_trace("ack", token_id, version, 0, core->events.data);
+    if (!status && !is_read_only && !is_settlement)
+        core_trace_event(core, "ack", token_id, version, 0);
     if (!status && token->deletes_absent) status = MYCO_ENOTFOUND, version = 0;
     if (status == MYCO_EFENCED) MYCO_METRIC_ADD(core->env->metrics, FENCED, 1);
     char message[160];
@@ -285,7 +285,9 @@ struct myco_result core_get_result(
         .expires_in_ms = item->expires_ms ? item->expires_ms - now_ms : 0};
 }
 
-struct myco_result core_serve_get(
+/* Reads a key. The result's value is in its stored form, in the table or in `scratch`. Before
+ * reporting ENOTFOUND, call core_retry_miss_in_log(). */
+static struct myco_result read_key(
     struct core_replica *replica, struct myco_slice key, struct myco_buf *scratch)
 {
     struct myco_table_item item;
@@ -300,7 +302,7 @@ static void respond_to_get(
 {
     struct myco_buf scratch = {0};
     if (token->op) core_gate_open(replica); /* This node's threads will want to read it too. */
-    struct myco_result result = core_serve_get(replica, key, &scratch);
+    struct myco_result result = read_key(replica, key, &scratch);
     if (result.status != MYCO_ENOTFOUND || !core_retry_miss_in_log(replica, key, token))
         token->on_result(token, &result);
     myco_buf_free(&scratch);

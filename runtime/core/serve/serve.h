@@ -106,10 +106,6 @@ void core_serve_complete(struct myco_core *core, uint64_t token, int status, uin
 /* Like core_serve_complete(), with an error message for the caller. NULL selects the default. */
 void core_serve_complete_with_reason(
     struct myco_core *core, uint64_t token, int status, uint64_t version, const char *reason);
-/* Reads a key. The result's value is in its stored form, in the table or in `scratch`. Before
- * reporting ENOTFOUND, call core_retry_miss_in_log(). */
-struct myco_result core_serve_get(
-    struct core_replica *replica, struct myco_slice key, struct myco_buf *scratch);
 /* Writes a key. Returns 0 if the token will get a result, and otherwise an error. */
 int core_serve_write(struct myco_core *core, struct core_replica *replica, enum myco_op op,
     struct myco_slice key, struct myco_slice value, const struct myco_put_options *options,

@@ -39,11 +39,10 @@ static uint32_t shard_at(const struct core_scan *pass, uint32_t position)
 }
 
 /* Records the error in the reply. Always returns true, which means that the scan has ended. */
-static bool fail_scan(struct core_scan *pass, int status, const char *message)
+static bool fail_scan(struct core_scan *pass, int status)
 {
     pass->reply->status = status;
-    snprintf(pass->reply->message, sizeof pass->reply->message, "%s",
-        message ? message : myco_strerror(status));
+    snprintf(pass->reply->message, sizeof pass->reply->message, "%s", myco_strerror(status));
     return true;
 }
 
@@ -115,7 +114,7 @@ static bool select_page(struct scan_step *step)
     if (query->skips_index_wait) return scan->is_stopped = true;
     if (!scan->selection)
         scan->selection = core_selection_new(query->limit + EXTRA_SELECTED_KEYS, query->is_reverse);
-    if (!scan->selection) return fail_scan(scan, MYCO_ENOMEM, NULL);
+    if (!scan->selection) return fail_scan(scan, MYCO_ENOMEM);
     if (!scan_hash_tables(step)) return false;
     struct core_selection *selection = scan->selection;
     struct myco_slice key = {NULL, 0};
@@ -133,7 +132,7 @@ static bool select_page(struct scan_step *step)
     core_selection_free(selection);
     scan->selection = NULL;
     scan->walked_shards = 0;
-    return myco_key_range_failed(&query->range) ? fail_scan(scan, MYCO_ENOMEM, NULL) : is_done;
+    return myco_key_range_failed(&query->range) ? fail_scan(scan, MYCO_ENOMEM) : is_done;
 }
 
 static const struct myco_table *find_table_with_ordered_index(const struct core_scan *pass)
@@ -193,7 +192,7 @@ static bool scan_ordered_index(struct scan_step *step)
     bool done = myco_ordered_index_walk(indexed_table, &walk);
     *step->work_budget = walk.work_budget;
     pass->reply->count += walk.key_count;
-    return myco_key_range_failed(walk.range) ? fail_scan(pass, MYCO_ENOMEM, NULL) : done;
+    return myco_key_range_failed(walk.range) ? fail_scan(pass, MYCO_ENOMEM) : done;
 }
 
 static bool acquire_replicas(struct scan_step *step)
@@ -215,12 +214,12 @@ static bool advance_scan(struct core_scan *pass, size_t *budget)
     const struct core_scan_query *query = &pass->query;
     int unserved_status = shard_count(pass) > 1 ? MYCO_ECONFLICT : MYCO_EUNAVAILABLE;
     pass->septum = myco_state_septum(pass->core->state, pass->septum_id);
-    if (!pass->septum) return fail_scan(pass, unserved_status, NULL);
+    if (!pass->septum) return fail_scan(pass, unserved_status);
     uint32_t shards = pass->septum->options.shard_count;
     struct scan_step step = {pass, budget, myco_alloc(shards * (sizeof *step.shards + 1)), NULL};
     step.shard_modes = (uint8_t *)&step.shards[shards];
     if (!pass->is_unindexed) pass->is_unindexed = counts_all_keys(query) || !can_use_index(pass);
-    bool done = !acquire_replicas(&step) ? fail_scan(pass, unserved_status, NULL)
+    bool done = !acquire_replicas(&step) ? fail_scan(pass, unserved_status)
                 : !pass->is_unindexed    ? scan_ordered_index(&step)
                 : query->visit           ? select_page(&step)
                                          : scan_hash_tables(&step);
@@ -231,7 +230,7 @@ static bool advance_scan(struct core_scan *pass, size_t *budget)
     if (done && !pass->reply->status && query->finish) query->finish(pass);
     if (!pass->reply->value.failed) return done;
     myco_buf_free(&pass->reply->value);
-    return fail_scan(pass, MYCO_ENOMEM, NULL);
+    return fail_scan(pass, MYCO_ENOMEM);
 }
 
 static void query_free(struct core_scan_query *query)

@@ -1,5 +1,6 @@
 /* Records the steps of a traced read or write on the primary. inspect/trace.c starts the trace. */
 #include "core/serve/trace.h"
+#include "base/array.h"
 #include "core/serve/serve_internal.h"
 
 static void record_step(struct core_trace *trace, enum core_trace_step step, uint64_t node)
@@ -31,9 +32,7 @@ static struct core_trace *trace_new(struct myco_core *core, const struct core_re
 
 void core_trace_send(struct myco_core *core, uint64_t to, uint8_t kind, uint64_t trace_id)
 {
-    struct myco_buf out = {0};
-    myco_buf_u8(&out, kind);
-    myco_buf_u64(&out, trace_id);
+    struct myco_buf out = myco_buf_message(kind, trace_id);
     core_send(core, to, MYCO_MESSAGE_TRACE, &out);
 }
 
@@ -75,13 +74,6 @@ int core_serve_trace(struct core_replica *replica, const struct core_request *re
     return 0;
 }
 
-static bool is_recorded_as_stored(const struct core_trace *trace, uint64_t node)
-{
-    for (unsigned i = 0; i < trace->stored_node_count; i++)
-        if (trace->stored_on[i] == node) return true;
-    return false;
-}
-
 /* Records a step for each in-sync replica that has stored the write since the last check. */
 static void trace_replica_acks(struct core_trace *trace)
 {
@@ -90,7 +82,8 @@ static void trace_replica_acks(struct core_trace *trace)
     const struct myco_replica_set *set = myco_shard_replica_set(replica->shard);
     for (uint8_t i = 0; i < set->in_sync_count; i++) {
         uint64_t node = set->in_sync[i].node;
-        if (is_recorded_as_stored(trace, node) || trace->stored_node_count > MYCO_REPLICAS_MAX ||
+        if (myco_array_has_u64(trace->stored_on, trace->stored_node_count, node) ||
+            trace->stored_node_count > MYCO_REPLICAS_MAX ||
             myco_shard_acked_offset(replica->shard, node) < trace->offset)
             continue;
         trace->stored_on[trace->stored_node_count++] = node;
@@ -114,8 +107,6 @@ void core_trace_move_steps_to_reply(struct core_reply *reply)
 
 void core_trace_on_echo_reply(struct myco_core *core, uint64_t from, uint64_t trace_id)
 {
-    MYCO_LIST_EACH (item, &core->serve->traces) {
-        struct core_trace *trace = MYCO_CONTAINER(item, struct core_trace, link);
+    MYCO_LIST_EACH_OF (struct core_trace, trace, &core->serve->traces, link)
         if (trace->trace_id == trace_id) record_step(trace, CORE_STEP_REACHED, from);
-    }
 }

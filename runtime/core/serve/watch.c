@@ -309,8 +309,7 @@ static void respond_to_parked_watches(struct core_replica *replica, enum poll_se
     struct myco_core *core = replica->core;
     uint64_t now_ms = myco_now_ms(core->env);
     replica->has_watch_changes = false;
-    MYCO_LIST_EACH (item, &replica->parked_watches) {
-        struct core_parked_watch *parked = MYCO_CONTAINER(item, struct core_parked_watch, link);
+    MYCO_LIST_EACH_OF (struct core_parked_watch, parked, &replica->parked_watches, link) {
         uint64_t node = parked->caller.node; /* 0 for a local watcher. */
         bool is_disconnected = node && !core_peer_is_up(core, node);
         if (selection == POLLS_WITH_CHANGES && !parked->has_changes) continue;
@@ -362,14 +361,12 @@ static void respond_to_watches(void *data)
 
 void core_watch_on_commit(struct core_replica *replica, const struct myco_write *write)
 {
-    if (myco_shard_replica_set(replica->shard)->primary != replica->core->identity.id)
-        replica->has_followed_other_primary = true;
+    if (!core_replica_is_primary(replica)) replica->has_followed_other_primary = true;
     if (!myco_shard_has_holds(replica->shard)) return;
     struct core_serve_component_state *serve = replica->core->serve;
     size_t record_size = RECORD_OVERHEAD_BYTES + write->key.size + write->value.size;
     serve->newly_held_bytes += record_size;
-    MYCO_LIST_EACH (item, &replica->parked_watches) {
-        struct core_parked_watch *parked = MYCO_CONTAINER(item, struct core_parked_watch, link);
+    MYCO_LIST_EACH_OF (struct core_parked_watch, parked, &replica->parked_watches, link) {
         if (parked->has_changes) continue;
         /* The poll stays one record behind, as another write of this record may still match. */
         uint64_t offset = myco_shard_applied_offset(replica->shard);
@@ -416,8 +413,7 @@ bool core_watch_delays_handover(const struct core_replica *replica)
 
 void core_watch_on_replica_free(struct core_replica *replica)
 {
-    MYCO_LIST_EACH (item, &replica->parked_watches) {
-        struct core_parked_watch *parked = MYCO_CONTAINER(item, struct core_parked_watch, link);
+    MYCO_LIST_EACH_OF (struct core_parked_watch, parked, &replica->parked_watches, link) {
         send_result(parked, MYCO_EUNAVAILABLE, myco_bytes(NULL, 0));
         cancel_parked_watch(parked);
     }

@@ -2,6 +2,7 @@
  * commit order, the primary keeps an index of that writer's unwritten keys (write_behind_index.h).
  * A new primary builds the index in steps, with each request and each tick. */
 #include "core/serve/write_behind_backlog.h"
+#include "base/slice.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -81,9 +82,7 @@ static int ensure_writer_cursor(struct core_replica *replica, const struct myco_
 
 static bool writer_covers(const struct myco_writer *writer, struct myco_slice key)
 {
-    size_t prefix_size = writer->prefix.size;
-    return key.size >= prefix_size &&
-           (!prefix_size || memcmp(key.data, writer->prefix.data, prefix_size) == 0);
+    return myco__bytes_start_with(key, myco_bytes(writer->prefix.data, writer->prefix.size));
 }
 
 bool core_backlog_covers_key(const struct myco_septum_record *septum, struct myco_slice key)
@@ -340,10 +339,8 @@ static uint64_t replicated_offset(const struct core_replica *replica)
 {
     const struct myco_replica_set *set = myco_shard_replica_set(replica->shard);
     uint64_t offset = myco_shard_applied_offset(replica->shard);
-    for (uint8_t i = 0; i < set->in_sync_count; i++) {
-        uint64_t replica_offset = myco_shard_acked_offset(replica->shard, set->in_sync[i].node);
-        if (replica_offset < offset) offset = replica_offset;
-    }
+    for (uint8_t i = 0; i < set->in_sync_count; i++)
+        offset = min_u64(offset, myco_shard_acked_offset(replica->shard, set->in_sync[i].node));
     return offset;
 }
 
@@ -391,8 +388,7 @@ static int fill_page(struct backlog_page *page, struct core_replica *replica,
 {
     uint64_t cursor = page->offset, replicated = replicated_offset(replica);
     *remainder = CORE_BACKLOG_EMPTY;
-    MYCO_LIST_EACH (link, &index->keys) {
-        struct core_pending_key *pending = MYCO_CONTAINER(link, struct core_pending_key, link);
+    MYCO_LIST_EACH_OF (struct core_pending_key, pending, &index->keys, link) {
         bool is_full = page->count >= page->count_max || page->events.size >= page->size_max;
         if (pending->version <= cursor) {
             core_backlog_index_remove(index, pending);
@@ -446,8 +442,7 @@ int core_backlog_read(struct core_replica *replica, uint64_t id, struct myco_sli
 static void release_written_keys(
     struct core_replica *replica, struct core_backlog_index *index, uint64_t offset)
 {
-    MYCO_LIST_EACH (link, &index->keys) {
-        struct core_pending_key *pending = MYCO_CONTAINER(link, struct core_pending_key, link);
+    MYCO_LIST_EACH_OF (struct core_pending_key, pending, &index->keys, link) {
         struct myco_table_item item, latest;
         if (pending->version > offset) break;
         struct myco_write removal = {.op = MYCO_OP_DEL,

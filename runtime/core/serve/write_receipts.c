@@ -56,9 +56,7 @@ bool core_receipts_admit(
     int rc = myco_shard_find_receipt(replica->shard, id->client, id->sequence, &receipt);
     if (rc == MYCO_ENOTFOUND && has_logged_predecessors(replica->shard, id, further_orders))
         return true;
-    const struct myco_core_events *events = &replica->core->events;
-    if (events->on_trace && rc == MYCO_ENOTFOUND)
-        events->on_trace("out of order", 0, 0, 0, events->data);
+    if (rc == MYCO_ENOTFOUND) core_trace_event(replica->core, "out of order", 0, 0, 0);
     struct myco_result refusal = {.status = MYCO_EFULL,
         .message = "an earlier write to the same key has not finished",
         .version = receipt.floor};

@@ -6,8 +6,7 @@
 
 static bool is_primary(const struct core_replica *replica)
 {
-    return replica->loading_epoch ||
-           myco_shard_replica_set(replica->shard)->primary == replica->core->identity.id;
+    return replica->loading_epoch || core_replica_is_primary(replica);
 }
 
 static void on_timer(void *data)
@@ -50,8 +49,7 @@ void core_deactivate_replica(struct core_replica *replica, uint64_t delay_ms)
     replica->was_primary_when_deactivated = is_primary(replica);
     replica->core->shards->inactive_primary_count += replica->was_primary_when_deactivated;
     if (delay_ms == UINT64_MAX) return;
-    myco_timer_start(
-        &replica->activation_timer, delay_ms < WAKE_DELAY_MS_MAX ? delay_ms : WAKE_DELAY_MS_MAX, 0);
+    myco_timer_start(&replica->activation_timer, min_u64(delay_ms, WAKE_DELAY_MS_MAX), 0);
 }
 
 uint32_t core_primary_count(struct myco_core *core)

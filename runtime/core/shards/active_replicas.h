@@ -11,10 +11,7 @@
 
 /* Iterates over the active replicas. The body may activate any, and deactivate the current one. */
 #define CORE_EACH_ACTIVE(replica, core)                                                            \
-    MYCO_LIST_EACH (replica##_link, &(core)->active_replicas)                                      \
-        for (struct core_replica *replica =                                                        \
-                 MYCO_CONTAINER(replica##_link, struct core_replica, active_link);                 \
-             replica; replica = NULL)
+    MYCO_LIST_EACH_OF (struct core_replica, replica, &(core)->active_replicas, active_link)
 
 void core_active_add_replica(struct core_replica *replica); /* A new replica starts as active. */
 void core_reactivate_replica(struct core_replica *replica); /* The slow path of core_activate(). */

@@ -69,9 +69,7 @@ static bool begin_snapshot(struct core_snapshot_queue *snapshots)
         myco_journal_snapshot_add(snapshots->job, myco_buf_as_slice(&header));
     }
     myco_buf_free(&header);
-    if (snapshots->job && replica->core->events.on_trace)
-        replica->core->events.on_trace(
-            "snapshot", replica->journal_stream, 0, 0, replica->core->events.data);
+    if (snapshots->job) core_trace_event(replica->core, "snapshot", replica->journal_stream, 0, 0);
     return snapshots->job != NULL;
 }
 
@@ -95,8 +93,7 @@ static size_t write_chunk(struct core_snapshot_queue *snapshots)
     }
     size_t chunk_bytes = file->size - size_before;
     myco_journal_snapshot_on_bytes_added(snapshots->job);
-    if (!is_complete)
-        return chunk_bytes > MYCO_TIME_SLICE_CHUNK ? chunk_bytes : MYCO_TIME_SLICE_CHUNK;
+    if (!is_complete) return max_u64(chunk_bytes, MYCO_TIME_SLICE_CHUNK);
     if (snapshots->feed)
         myco_journal_snapshot_cover_new_records(
             snapshots->job, myco_shard_last_offset(first_queued_replica(snapshots)->shard));

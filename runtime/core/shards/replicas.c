@@ -56,10 +56,8 @@ static void on_septum_changed(struct myco_core *core, const struct myco_septum_r
     core->shards->transfer_limits.is_evaluated = false;
 }
 
-static void on_policy_changed(
-    struct myco_core *core, int kind, const struct myco_policy_version *version)
+static void on_policy_changed(struct myco_core *core, int kind)
 {
-    (void)version;
     if (kind == MYCO_POLICY_BALANCE) core->shards->transfer_limits.is_evaluated = false;
 }
 

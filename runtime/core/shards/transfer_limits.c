@@ -1,7 +1,7 @@
 /* Evaluates the policy `balance`, which limits the copying of shards and segments between nodes. */
 #include <string.h>
 
-#include "core/common/policy_call.h"
+#include "consensus/state/policy_msgpack.h"
 #include "core/shards/replicas.h"
 
 #define DEFAULT_CONCURRENT_TRANSFERS 4 /* The defaults apply if the policy gives no result. */
@@ -16,8 +16,7 @@ static void write_policy_input(const struct myco_state *state, struct myco_buf *
     msgpack_packer pack;
     myco_pack_init(&pack, input);
     msgpack_pack_map(&pack, 1);
-    myco_pack_str(&pack, "septa");
-    msgpack_pack_array(&pack, state->septum_count);
+    myco_pack_key_array(&pack, "septa", state->septum_count);
     for (uint32_t i = 0; i < state->septum_count; i++) {
         const struct myco_septum_record *septum = state->septa[i];
         bool durable = septum->options.kind == MYCO_SEPTUM_DURABLE;
@@ -55,7 +54,8 @@ static void evaluate_transfer_policy(struct myco_core *core, struct core_transfe
     limits->ordered_septum_count = 0;
     if (!myco_policy_decides(&core->options.policy, core->state, MYCO_POLICY_BALANCE)) return;
     write_policy_input(core->state, &call.input);
-    const msgpack_object *result = core_policy_call_run(&call, core, MYCO_POLICY_BALANCE);
+    const msgpack_object *result =
+        myco_policy_call_run(&call, &core->options.policy, MYCO_POLICY_BALANCE);
     if (result) {
         uint64_t number;
         if (myco_doc_to_u64(myco_doc_get(result, "at_once"), &number) && number)

@@ -466,8 +466,7 @@ void core_group_apply_acks(struct core_group *group, uint64_t member, struct myc
 void core_group_pack_members(struct msgpack_packer *pack, const struct core_group *group)
 {
     const struct myco_core *core = group->partition->replica->core;
-    myco_pack_str(pack, "members");
-    msgpack_pack_array(pack, group->members_by_id.count);
+    myco_pack_key_array(pack, "members", group->members_by_id.count);
     MYCO_MAP_EACH (const struct member, member, &group->members_by_id)
         myco_pack_str(pack, core_member_name_or(core, member->node, "?"));
 }

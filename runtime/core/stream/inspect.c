@@ -81,7 +81,7 @@ void core_partition_inspect(
     myco_pack_key_u64(&pack, "first", partition->first);
     myco_pack_key_u64(&pack, "last", partition->last);
     myco_pack_key_u64(&pack, "messages", partition->live.count);
-    myco_pack_key_u64(&pack, "trimmed", core_partition_trimmed_offset(partition));
+    myco_pack_key_u64(&pack, "trimmed", core_partition_trimmed_offset(partition->replica));
     myco_pack_key_u64(&pack, "bytes", storage->unsealed_bytes + storage->local_bytes);
     myco_pack_key_u64(&pack, "stored", storage->offloaded_bytes);
     myco_pack_key_u64(&pack, "segments", storage->segments.run_count - file_count);
@@ -211,10 +211,4 @@ void core_stream_request_all(struct myco_core *core, uint64_t septum, enum core_
         core_stream_request(core, septum, i, &request, timeout_ms, on_partition_reply, reply)
             ->cancel_key = data;
     }
-}
-
-void core_stream_inspect(
-    struct myco_core *core, uint64_t septum, unsigned timeout_ms, myco_result_cb cb, void *data)
-{
-    core_stream_request_all(core, septum, CORE_VERB_INSPECT, NULL, timeout_ms, cb, data);
 }

@@ -94,8 +94,8 @@ void core_message_deadline_on_entry_stored(
 
 void core_deadlines_on_removed(struct core_partition *partition, uint64_t first, uint64_t last)
 {
-    MYCO_OFFSETS_EACH (offset, &partition->deadlines.by_offset,
-        first < partition->first ? partition->first : first, last)
+    MYCO_OFFSETS_EACH (
+        offset, &partition->deadlines.by_offset, max_u64(first, partition->first), last)
         set_deadline(&partition->deadlines, offset, REMOVED_DEADLINE_MS);
 }
 
@@ -249,5 +249,5 @@ void core_deadlines_run(struct core_partition *partition, const struct myco_sept
     myco_offsets_free(&obsolete);
     uint64_t delay_ms = core_deadlines_delay_ms(partition, options);
     if (!rc && delay_ms <= TIMER_HORIZON_MS)
-        myco_timer_start(&partition->deadlines.timer, delay_ms > RETRY_MS ? delay_ms : RETRY_MS, 0);
+        myco_timer_start(&partition->deadlines.timer, max_u64(delay_ms, RETRY_MS), 0);
 }

@@ -196,23 +196,18 @@ static uint64_t read_stored_offset(
     return myco_read_u64(&in);
 }
 
-static uint64_t read_trimmed_offset(const struct core_replica *replica)
+uint64_t core_partition_trimmed_offset(const struct core_replica *replica)
 {
     const struct myco_septum_options *options = replica_options(replica);
     uint64_t initial = options && options->first_offset ? options->first_offset : 1;
     return read_stored_offset(replica, CORE_FIRST_OFFSET_KEY, initial) - 1;
 }
 
-uint64_t core_partition_trimmed_offset(const struct core_partition *partition)
-{
-    return read_trimmed_offset(partition->replica);
-}
-
 uint64_t core_partition_stored_end(const struct core_replica *replica)
 {
     uint64_t end = max_u64(read_stored_offset(replica, CORE_END_OFFSET_KEY, 0),
         read_stored_offset(replica, CORE_SEALED_OFFSET_KEY, 0));
-    return max_u64(end, read_trimmed_offset(replica));
+    return max_u64(end, core_partition_trimmed_offset(replica));
 }
 
 static uint64_t dedup_window_ms(const struct core_replica *replica)
@@ -248,7 +243,7 @@ void core_partition_set_offset_range(struct core_partition *partition, uint64_t 
     partition->last = max_u64(max_u64(highest, partition->storage.sealed_offset),
         core_partition_stored_end(partition->replica));
     /* Forget the trimmed messages, which the first segment may still contain. */
-    core_partition_on_removed(partition, 1, core_partition_trimmed_offset(partition));
+    core_partition_on_removed(partition, 1, core_partition_trimmed_offset(partition->replica));
 }
 
 struct core_partition *core_partition_get(struct core_replica *replica)
@@ -374,9 +369,7 @@ void core_partition_on_commit(struct core_replica *replica, const struct myco_wr
         core_message_deadline_on_entry_stored(
             partition, write->key, is_put ? write->value : myco_bytes(NULL, 0));
     } else if (*key_kind == CORE_REMOVED_ID_KEY_PREFIX) {
-        size_t bytes = myco_table_entry_size(
-            myco_shard_table(replica->shard), write->key.size, write->value.size, 0);
-        core_removed_ids_on_stored(partition, write->key, is_put ? bytes : 0);
+        core_removed_ids_on_stored(partition, write->key, is_put);
     } else if (*key_kind == CORE_TOMBSTONE_KIND) {
         core_tombstone_on_commit(partition, offset, is_put ? write->value : myco_bytes(NULL, 0));
     } else if (*key_kind == MYCO_SEGMENT_KEY_PREFIX && is_put) {

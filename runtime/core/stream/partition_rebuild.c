@@ -45,7 +45,7 @@ static bool index_item(const struct myco_table_item *item, void *data)
     } else {
         core_group_track_stored(partition, item->key, true);
         core_message_deadline_on_entry_stored(partition, item->key, item->value);
-        core_removed_ids_on_stored(partition, item->key, myco_table_item_bytes(item));
+        core_removed_ids_on_stored(partition, item->key, true);
     }
     return true;
 }
@@ -59,8 +59,7 @@ void core_rebuild_on_commit(struct core_partition *partition)
 static uint64_t next_offset_with_deduplication_id(const struct core_partition *partition)
 {
     uint64_t from_offset = partition->rebuild->id_cursor, ids_from = partition->rebuild->ids_from;
-    uint64_t next_live =
-        myco_offsets_next(&partition->live, from_offset > ids_from ? from_offset : ids_from);
+    uint64_t next_live = myco_offsets_next(&partition->live, max_u64(from_offset, ids_from));
     uint64_t next_removed = myco_offsets_next(&partition->removed_ids.offsets, from_offset);
     return next_removed && (!next_live || next_removed < next_live) ? next_removed : next_live;
 }

@@ -144,8 +144,7 @@ static void start_long_polls(struct core_consumer *consumer)
 {
     struct core_pull_fetch *pull = &consumer->pull;
     uint64_t now_ms = myco_now_ms(consumer->core->env);
-    uint64_t until_ms = fetch_deadline_ms(consumer),
-             remaining_ms = until_ms > now_ms ? until_ms - now_ms : 0;
+    uint64_t remaining_ms = saturating_sub(fetch_deadline_ms(consumer), now_ms);
     for (uint32_t i = 0; i < consumer->partition_count && remaining_ms; i++) {
         struct core_consumer_partition *partition = &consumer->partitions[i];
         if (partition->fetch || partition->is_backing_off) continue;

@@ -132,8 +132,8 @@ int core_query_serve_counts(struct core_partition *partition, enum core_stream_v
     if (rc) return rc;
     result.count = myco_offsets_count(range.set, range.first, range.last);
     if (verb == CORE_VERB_SUBJECTS) {
-        result.version = pack_subjects(
-            partition, &range, result.count < query->count ? result.count : query->count, &out);
+        result.version =
+            pack_subjects(partition, &range, min_u64(result.count, query->count), &out);
         result.count = myco_subject_index_count_subjects(core_index_get(partition));
     }
     result.value = myco_buf_unchecked_slice(&out);

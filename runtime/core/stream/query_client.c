@@ -21,7 +21,7 @@ void core_stream_select_messages(struct myco_core *core, uint64_t septum,
     const struct myco_stream_query *query, myco_stream_page_cb cb, void *data)
 {
     struct myco_buf request = encode_query(CORE_VERB_SELECT, query);
-    unsigned timeout_ms = query->timeout_ms ? query->timeout_ms : core->options.timeout_ms;
+    unsigned timeout_ms = core_timeout_ms(core, query->timeout_ms);
     core_stream_request_page(
         core, septum, query->partition, &request, query->wait_ms + timeout_ms, cb, data);
 }

@@ -46,15 +46,13 @@ uint32_t core_removed_id_load(struct core_partition *partition, uint64_t offset)
 }
 
 void core_removed_ids_on_stored(
-    struct core_partition *partition, struct myco_slice key, size_t bytes)
+    struct core_partition *partition, struct myco_slice key, bool exists)
 {
     struct core_removed_ids *ids = &partition->removed_ids;
     uint64_t offset = myco_offset_from_key(CORE_REMOVED_ID_KEY_PREFIX, key);
     if (!offset) return;
-    ids->bytes -= (uintptr_t)myco_offsets_value(&ids->offsets, offset);
-    ids->bytes += bytes;
-    if (bytes) {
-        myco_offsets_add(&ids->offsets, offset, offset, (void *)(uintptr_t)bytes);
+    if (exists) {
+        myco_offsets_add(&ids->offsets, offset, offset, NULL);
         if (offset <= ids->pruned_offset) ids->pruned_offset = offset - 1;
     } else {
         myco_offsets_remove(&ids->offsets, offset, offset);

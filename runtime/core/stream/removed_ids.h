@@ -21,9 +21,9 @@ struct myco_offsets;
 /* Logs the message IDs of `victims` in [first, last]. On an error, do not remove the messages. */
 int core_removed_ids_save(struct core_partition *partition, const struct myco_offsets *victims,
     uint64_t first, uint64_t last);
-/* Call it when a table entry changes, to track saved message IDs. `bytes` is 0 if deleted. */
+/* Call it when a table entry changes, to track saved message IDs. */
 void core_removed_ids_on_stored(
-    struct core_partition *partition, struct myco_slice key, size_t bytes);
+    struct core_partition *partition, struct myco_slice key, bool exists);
 /* Loads the message IDs stored under `offset`, if any, for deduplication. Returns their number. */
 uint32_t core_removed_id_load(struct core_partition *partition, uint64_t offset);
 

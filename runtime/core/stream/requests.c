@@ -204,8 +204,8 @@ static int park_request(struct core_partition *partition, const struct core_toke
     if (filter.size) request->query.filter.data = memcpy(request + 1, filter.data, filter.size);
     request->partition = partition;
     request->token = *token;
-    request->deadline_ms = myco_now_ms(partition->replica->core->env) +
-                           (wait_ms < CORE_FETCH_WAIT_MS ? wait_ms : CORE_FETCH_WAIT_MS);
+    request->deadline_ms =
+        myco_now_ms(partition->replica->core->env) + min_u64(wait_ms, CORE_FETCH_WAIT_MS);
     myco_list_append(&partition->parked, &request->link);
     partition->parked_count++;
     myco_list_init(&request->group_link);

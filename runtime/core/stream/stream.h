@@ -100,8 +100,6 @@ uint64_t core_stream_id_for_subject(struct myco_core *core, struct myco_slice su
  * Returns false, and does nothing, if no stream stores the subject. */
 bool core_stream_store_and_publish(struct myco_core *core, struct myco_pending_publish *publishing);
 
-void core_stream_inspect(
-    struct myco_core *core, uint64_t septum, unsigned timeout_ms, myco_result_cb cb, void *data);
 /* Sends the verb to all partitions, followed by `producer` unless that is NULL. The result is a
  * MessagePack array of their replies. */
 void core_stream_request_all(struct myco_core *core, uint64_t septum, enum core_stream_verb verb,

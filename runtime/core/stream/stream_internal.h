@@ -83,10 +83,8 @@ struct core_partition {
     struct myco_map undecided_appends;
     struct core_ids ids;
     struct core_removed_ids {
-        /* IDs of removed messages: the offset in each table entry's key → that entry's size. */
-        struct myco_offsets offsets;
-        uint64_t bytes;         /* The total size of the table entries in `offsets`. */
-        uint64_t pruned_offset; /* The deletion of message IDs up to this offset is logged. */
+        struct myco_offsets offsets; /* The offset in the key of each entry with removed IDs. */
+        uint64_t pruned_offset;      /* The deletion of message IDs up to this offset is logged. */
         /* The offsets of the messages whose IDs this node has logged as the primary of `epoch`. */
         struct myco_offsets logged_offsets;
         uint64_t epoch;
@@ -184,7 +182,7 @@ bool core_is_stream(const struct core_replica *replica);
 const struct myco_septum_options *core_partition_options(const struct core_partition *partition);
 bool core_partition_has_index_feature(const struct core_partition *partition);
 /* Returns the offset up to which limits and trimming have removed messages. */
-uint64_t core_partition_trimmed_offset(const struct core_partition *partition);
+uint64_t core_partition_trimmed_offset(const struct core_replica *replica);
 /* These two functions look up the table entry with the key myco_offset_key(kind, offset). The
  * "latest" one includes uncommitted writes. Do not use the returned item's key. */
 bool core_partition_find_item(const struct core_partition *partition, uint8_t kind, uint64_t offset,
@@ -285,8 +283,8 @@ static inline void core_stream_trace(struct myco_core *core, const char *action,
     uint64_t septum, uint32_t partition, uint64_t offset)
 {
     if (core->events.on_trace)
-        core->events.on_trace(action, septum << 32 | partition, offset,
-            myco_hash(group, strlen(group)), core->events.data);
+        core->events.on_trace(
+            action, septum << 32 | partition, offset, myco_hash_str(group), core->events.data);
 }
 
 /* ── core/stream/consumer_group_driver.c ── */

@@ -48,8 +48,8 @@ static int drop_messages_below(
         for (; offset < to && core_writes_count(&writes) < MESSAGE_DROPS_PER_RECORD;
              offset = next_offset(partition, offset + 1, to))
             core_writes_delete(&writes, MYCO_ENTRY_KIND, offset);
-        core_writes_put_number(&writes, CORE_FIRST_OFFSET_KEY,
-            offset > partition->evicted_first ? offset : partition->evicted_first);
+        core_writes_put_number(
+            &writes, CORE_FIRST_OFFSET_KEY, max_u64(offset, partition->evicted_first));
         struct core_token *reply_token = offset == to ? token : &no_client;
         struct core_reply *reply = core_partition_new_reply(partition, reply_token, offset);
         myco_buf_u8(&reply->value, to < goal);

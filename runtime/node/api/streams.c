@@ -233,7 +233,8 @@ int myco_stream_read_async(struct myco_stream *stream, uint32_t partition, enum 
 
 static void start_stream_info(struct myco_core *core, const struct node_operation *op)
 {
-    core_stream_inspect(core, op->septum, op->timeout_ms, op->cb, op->data);
+    core_stream_request_all(
+        core, op->septum, CORE_VERB_INSPECT, NULL, op->timeout_ms, op->cb, op->data);
 }
 
 int myco_stream_info_async(

@@ -138,8 +138,13 @@ static void removed_ids_share_entries(void)
     trim(401);
     trim(COUNT + 1);
     part = world.primary->partition;
-    ok(part->removed_ids.bytes < COUNT * UINT64_C(11), "%d IDs take %d entries and %d bytes", COUNT,
-        (int)part->removed_ids.offsets.count, (int)part->removed_ids.bytes);
+    size_t bytes = 0;
+    struct myco_table_item item;
+    MYCO_OFFSETS_EACH (offset, &part->removed_ids.offsets, 1, UINT64_MAX)
+        if (core_partition_find_item(part, CORE_REMOVED_ID_KEY_PREFIX, offset, &item))
+            bytes += myco_table_item_bytes(&item);
+    ok(bytes > COUNT && bytes < COUNT * (size_t)11, "%d IDs take %d entries and %zu bytes", COUNT,
+        (int)part->removed_ids.offsets.count, bytes);
     restart_all();
     is_int(append_ids(COUNT), COUNT, "a new primary has overwritten no block");
     myco_sim_run_for(world.trio.sim, 160000);

@@ -323,7 +323,8 @@ static void test_failed_fetch(void)
         &(struct myco_consume_options){0}, close_at_first_message, &count, NULL, NULL);
     run_for(1000);
     watch_warnings("cannot fetch");
-    core_op_finish_or_retry(closing_consumer->partitions[0].fetch, MYCO_ENOMEM, "", 0);
+    core_op_on_result(
+        closing_consumer->partitions[0].fetch, &(struct myco_result){MYCO_ENOMEM, ""});
     is_int(warning_count, 1, "a consumer with a callback logs a fetch that lacks memory");
     append(stream, "a", zeros(1));
     run_for(1000);

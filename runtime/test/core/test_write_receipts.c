@@ -331,8 +331,8 @@ static void test_batch_ends_while_settling(bool closes_node)
     myco_sim_cut_link(trio.sim, client, primary);
     start_batch(client, &first, &second, PATIENT_MS, &answer);
     core_ops_peer_down(core_of(client), core_of(primary)->identity.id);
-    core_op_finish_or_retry(
-        MYCO_CONTAINER(newest_op()->link.prev, struct core_op, link), CORE_SETTLED_REVOKED, "", 0);
+    core_op_on_result(MYCO_CONTAINER(newest_op()->link.prev, struct core_op, link),
+        &(struct myco_result){CORE_SETTLED_REVOKED, ""});
     if (closes_node)
         myco_sim_crash_kind(trio.sim, client, MYCO_SIM_KILL);
     else

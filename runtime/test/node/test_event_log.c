@@ -111,7 +111,6 @@ static void test_ring(void)
         snprintf(name, sizeof name, "n%d", i);
         tell(chronicle, name);
     }
-    is_int(event_log_last_sequence(chronicle), 100, "numbers go on");
     event_log_follow(chronicle, 0, on_event, &late);
     event_log_follow(chronicle, 98, on_event, &middle);
     event_log_follow(chronicle, UINT64_MAX, on_event, &next);

@@ -5,7 +5,6 @@
 
 #include "consensus/leader/command_submission.h"
 #include "consensus/leader/lease.h"
-#include "consensus/state/replica_sets.h"
 #include "core/core.h"
 #include "core/outbox/outbox.h"
 #include "core/serve/direct_reads.h"

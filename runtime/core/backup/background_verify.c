@@ -13,7 +13,6 @@
 
 #include "base/array.h"
 #include "base/hash.h"
-#include "base/numbers.h"
 #include "base/parse_units.h"
 #include "core/backup/maintenance.h"
 #include "core/object_store/same_store_proof.h"

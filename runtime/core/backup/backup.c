@@ -2,7 +2,6 @@
  * policy, and reports the uploads to the node that writes the manifest. */
 #include <string.h>
 
-#include "base/numbers.h"
 #include "core/backup/cross_shard_upload_holds.h"
 #include "core/backup/maintenance.h"
 #include "core/backup/upload_backlog.h"

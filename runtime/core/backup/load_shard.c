@@ -12,7 +12,6 @@
 #include <string.h>
 
 #include "base/hash.h"
-#include "base/numbers.h"
 #include "base/parse_units.h"
 #include "consensus/leader/command_submission.h"
 #include "consensus/leader/placement_space_check.h"

@@ -5,7 +5,6 @@
  * Every ten minutes the leader has small objects merged, and then writes a checkpoint (a full, not
  * incremental, manifest). Old restore points are checkpoints, so each needs only a few objects. */
 #include "base/hash.h"
-#include "base/numbers.h"
 #include "core/backup/maintenance.h"
 
 /* A node that has not uploaded for this long is not waited for. */

@@ -1,6 +1,5 @@
 /* Reports this node's view of the backup in the inspection topic "backup" and in the metrics. Only
  * the node that writes the manifests knows about them, the data objects and the history. */
-#include "base/numbers.h"
 #include "consensus/state/policy_msgpack.h"
 #include "core/backup/maintenance.h"
 #include "core/object_store/same_store_proof.h"

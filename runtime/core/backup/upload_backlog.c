@@ -1,7 +1,6 @@
 /* Queues each shard's new records, and decides whether to upload them or a snapshot. */
 #include "core/backup/upload_backlog.h"
 
-#include "base/numbers.h"
 #include "core/backup/cross_shard_upload_holds.h"
 #include "core/backup/maintenance.h"
 #include "core/capacity/free_space_report.h"

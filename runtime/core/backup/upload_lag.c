@@ -3,7 +3,6 @@
  *
  * While the store is unreachable, a shard's new records are queued (upload_backlog.h). A queue that
  * outgrows the shard's data is discarded, and the shard's next upload is a snapshot. */
-#include "base/numbers.h"
 #include "core/backup/maintenance.h"
 #include "core/common/event_log.h"
 #include "core/shards/active_replicas.h"

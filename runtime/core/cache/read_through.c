@@ -15,7 +15,6 @@
 #include "core/cache/read_through.h"
 
 #include "base/hash.h"
-#include "base/numbers.h"
 #include "base/parse_units.h"
 #include "base/slice.h"
 #include "core/cache/cache_internal.h"

@@ -4,7 +4,6 @@
 #include "core/common/context.h"
 
 struct core_writer;
-struct myco_septum_record;
 
 void core_writers_stop(struct myco_core *core);  /* Call it before watches and operations end. */
 void core_writers_close(struct myco_core *core); /* Call it after the elections have ended. */

@@ -8,7 +8,6 @@
 #include "core/serve/serve.h"
 #include "core/shards/active_replicas.h"
 #include "core/stream/stream.h"
-#include "env/transport.h"
 #include "store/shard_load.h"
 
 #define REPORT_INTERVAL_MS        500

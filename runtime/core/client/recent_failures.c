@@ -6,7 +6,6 @@
 
 #include "core/client/client_internal.h"
 #include "core/client/op.h"
-#include "core/serve/direct_read_gate.h"
 
 #define FAILURE_REPORT_DURATION_MS 15000
 

@@ -3,7 +3,6 @@
 #include "core/client/client_internal.h"
 #include "core/client/op.h"
 #include "core/serve/name_binding.h"
-#include "core/serve/shard_positions.h"
 
 #define LONG_POLL_MS   10000 /* The primary replies after this time, even without changes. */
 #define TOKEN_VERSION  1

@@ -8,10 +8,8 @@
 
 #define MYCO_JOINS_MAX MYCO_SWIM_SEEDS_MAX
 
-struct myco_core;
 struct myco_keys;
 struct myco_memory_usage;
-struct myco_transport;
 struct core_reads;
 
 /* A node's identity, stored in the file `node` of its data directory. */

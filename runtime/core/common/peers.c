@@ -1,6 +1,5 @@
 /* Tracks which peers are connected and which features they support, and sends messages to them. */
 #include "core/common/context.h"
-#include "env/transport.h"
 
 bool core_peer_is_up(struct myco_core *core, uint64_t node)
 {

@@ -5,7 +5,6 @@
 #include <string.h>
 
 #include "consensus/state/policy_msgpack.h"
-#include "core/common/context.h"
 #include "core/election/election.h"
 
 uint64_t core_access_now_s(const struct myco_core *core)

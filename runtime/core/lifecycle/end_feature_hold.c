@@ -2,7 +2,6 @@
  * The request only marks the hold as ended. The leader then activates the features. */
 #include <stdio.h>
 
-#include "base/numbers.h"
 #include "consensus/state/feature_hold.h"
 #include "consensus/state/policy_msgpack.h"
 #include "core/election/election.h"

@@ -11,7 +11,6 @@
  *     u32 its pause_ms, which older versions omit and ignore */
 #include "core/member/adaptive_latency.h"
 
-#include "base/numbers.h"
 #include "consensus/leader/command_submission.h"
 #include "core/common/subsystem.h"
 #include "core/member/member_state.h"

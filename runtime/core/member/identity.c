@@ -4,10 +4,8 @@
 
 #include "base/err.h"
 #include "base/hash.h"
-#include "core/common/options.h"
 #include "core/member/member.h"
 #include "env/disk.h"
-#include "env/env.h"
 
 #define IDENTITY_MAGIC 0x314f43594d444e49ull /* "INDMYCO1" */
 

@@ -10,7 +10,6 @@
  *
  * Independently of that, a node whose loop pauses repeatedly reports the length of the pauses, and
  * the cluster extends its timeouts and the lease by it (adaptive_latency.c). */
-#include "base/numbers.h"
 #include "core/common/event_log.h"
 #include "core/election/election.h"
 #include "core/member/adaptive_latency.h"

@@ -2,7 +2,6 @@
  * error, the newest contents of each file stay in memory, and are written again every second. */
 #include <string.h>
 
-#include "base/mem.h"
 #include "core/member/member_state.h"
 
 #define RETRY_DELAY_MS 1000

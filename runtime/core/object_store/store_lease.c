@@ -11,7 +11,6 @@
 #include <stdlib.h>
 
 #include "base/hash.h"
-#include "base/numbers.h"
 #include "base/parse_units.h"
 #include "consensus/leader/lease.h"
 #include "core/object_store/store_internal.h"

@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "base/numbers.h"
 #include "base/parse_units.h"
 #include "core/client/op.h"
 #include "core/common/publish.h"

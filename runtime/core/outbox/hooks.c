@@ -1,5 +1,4 @@
 /* The hooks of the outbox component (core/common/subsystem.h), and its metrics and report. */
-#include "base/numbers.h"
 #include "consensus/state/policy_msgpack.h"
 #include "core/common/subsystem.h"
 #include "core/outbox/lanes.h"

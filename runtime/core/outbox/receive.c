@@ -7,7 +7,6 @@
 #include <string.h>
 
 #include "base/hash.h"
-#include "base/numbers.h"
 #include "core/outbox/lanes.h"
 #include "core/outbox/outbox.h"
 #include "core/schedule/schedule.h"

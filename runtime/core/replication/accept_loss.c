@@ -14,7 +14,6 @@
 
 #include "base/array.h"
 #include "base/err.h"
-#include "base/numbers.h"
 #include "base/parse_units.h"
 #include "consensus/state/policy_msgpack.h"
 #include "core/election/election.h"

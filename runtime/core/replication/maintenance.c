@@ -3,7 +3,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/numbers.h"
 #include "core/common/subsystem.h"
 #include "core/object_store/uploads.h"
 #include "core/outbox/outbox.h"

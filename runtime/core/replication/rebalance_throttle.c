@@ -7,7 +7,6 @@
  * the smaller size. Concurrent writes, and the extra scanning that they trigger
  * (store/shard_streaming_snapshot.c), count as replication and are not paced. */
 
-#include "base/numbers.h"
 #include "consensus/state/policy_msgpack.h"
 #include "core/member/member.h"
 #include "core/replication/replication_internal.h"

@@ -5,7 +5,6 @@
 #include "consensus/state/policy_msgpack.h"
 #include "core/client/client.h"
 #include "core/client/op.h"
-#include "core/schedule/schedule.h"
 #include "core/schedule/schedule_internal.h"
 #include "stream/scheduler/jobs_and_schedules.h"
 

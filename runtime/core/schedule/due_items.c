@@ -6,7 +6,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/schedule/schedule.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
 #include "core/stream/stream.h"

@@ -4,8 +4,6 @@
 #include <string.h>
 
 #include "base/hash.h"
-#include "base/numbers.h"
-#include "core/schedule/schedule.h"
 #include "core/schedule/schedule_internal.h"
 
 #define JOB_REQUEUE_TIMEOUT_MS 2000

@@ -3,7 +3,6 @@
 #include <string.h>
 
 #include "base/hash.h"
-#include "base/numbers.h"
 #include "base/system_files.h"
 #include "core/schedule/schedule_internal.h"
 #include "core/serve/serve.h"

@@ -95,7 +95,6 @@ enum myco_feature core_change_required_feature(const struct myco_change *change)
 /* Validates a change without reading the key. On EINVAL or ETOOBIG, sets a static `*reason`. */
 int core_change_check(const struct myco_change *change, size_t value_size_max, const char **reason);
 
-struct core_replica;
 /* If the outcome edits a collection, computes the new one, so that the reply has its size before
  * the write is logged. Call core_outcome_free() afterwards. Can fail with ENOMEM. */
 int core_outcome_apply_edits(struct core_replica *replica, const struct core_change_input *input,

@@ -1,6 +1,5 @@
 /* Encodes and decodes lists of changes and their results. */
 #include "core/serve/batch_codec.h"
-#include "base/mem.h"
 #include "core/serve/atomic_update.h"
 
 #define CHANGE_SIZE_MIN (4 + 1 + 2 + 4 * 8 + 4) /* a key of one byte, no value */

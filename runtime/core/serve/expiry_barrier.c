@@ -13,7 +13,6 @@
  * cache may lose any write in a failover, so it waits only for writes in flight. */
 #include "core/serve/expiry_barrier.h"
 
-#include "core/serve/atomic_update.h"
 #include "core/serve/serve_internal.h"
 #include "store/hash_expiry.h"
 #include "store/shard_time.h"

@@ -7,7 +7,6 @@
 #include "core/serve/load_leases_and_invalidation.h"
 
 #include "base/hash.h"
-#include "core/serve/atomic_update.h"
 #include "core/serve/expiry_barrier.h"
 #include "core/serve/name_binding.h"
 #include "core/serve/serve_internal.h"

@@ -12,7 +12,6 @@
 #include <stdio.h>
 
 #include "consensus/leader/bootstrap_expected_nodes.h"
-#include "core/member/member.h"
 #include "core/serve/serve_internal.h"
 #include "core/shards/active_replicas.h"
 #include "store/journal.h"

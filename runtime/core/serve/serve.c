@@ -4,7 +4,6 @@
 
 #include "base/assert.h"
 #include "consensus/leader/lease.h"
-#include "core/serve/atomic_update.h"
 #include "core/serve/conditions.h"
 #include "core/serve/direct_reads.h"
 #include "core/serve/expiry_barrier.h"

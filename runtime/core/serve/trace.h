@@ -7,8 +7,6 @@
 #include "core/common/context.h"
 #include "core/serve/request.h"
 
-struct core_reply;
-
 /* X(symbol, number, "name") for each step of a trace. The numbers are sent, and never change. */
 #define CORE_TRACE_STEPS(X)                                                                        \
     X(ASKED, 0, "asked")         /* The client started the request. */                             \

@@ -3,7 +3,6 @@
 
 #include <stdio.h>
 
-#include "base/numbers.h"
 #include "base/parse_units.h"
 #include "base/slice.h"
 #include "core/serve/producer_marks.h"

@@ -5,7 +5,6 @@
 #include <stdio.h>
 
 #include "base/byte_window.h"
-#include "base/numbers.h"
 #include "base/parse_units.h"
 #include "core/client/op.h"
 #include "core/common/publish.h"

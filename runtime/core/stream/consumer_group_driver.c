@@ -6,7 +6,6 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "base/numbers.h"
 #include "base/parse_units.h"
 #include "base/slice.h"
 #include "consensus/state/policy_msgpack.h"

@@ -1,7 +1,6 @@
 /* Tells the test kit whether each consumer has polled all of its partitions. */
 #include "core/stream/consumer_polls.h"
 
-#include "core/shards/replicas.h"
 #include "core/stream/consumer.h"
 #include "core/stream/stream_internal.h"
 

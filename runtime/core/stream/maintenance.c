@@ -1,6 +1,5 @@
 /* Computes when an unused stream partition next needs its periodic work. Each task of
  * core_partition_tick() must have a deadline here, or it will not run on an idle stream. */
-#include "base/numbers.h"
 #include "consensus/leader/lease.h"
 #include "core/stream/delete_and_purge.h"
 #include "core/stream/message_ttl.h"

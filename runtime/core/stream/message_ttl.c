@@ -5,7 +5,6 @@
  * would take at least 24. It would win only at low rates: 1 message per millisecond takes 101. */
 #include "core/stream/message_ttl.h"
 
-#include "base/numbers.h"
 #include "core/stream/delete_and_purge.h"
 #include "core/stream/record_builder.h"
 #include "core/stream/stream_internal.h"

@@ -2,7 +2,6 @@
  * since the backup. The next gap then ends after the messages that followed the lost one. */
 #include "core/stream/offset_gap.h"
 
-#include "base/numbers.h"
 #include "core/object_store/store_lease.h"
 #include "core/stream/partition_rebuild.h"
 #include "core/stream/stream_internal.h"

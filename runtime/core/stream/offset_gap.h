@@ -5,8 +5,6 @@
 
 #include "core/common/context.h"
 
-struct core_replica;
-
 /* A scan of the restored table for its last offset. A zeroed struct starts one. */
 struct core_offset_gap {
     uint64_t cursor, last_offset;

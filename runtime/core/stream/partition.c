@@ -4,7 +4,6 @@
  * Every replica updates this state from committed writes, so a new primary need not rebuild it.
  * Only the primary knows the next offset, which counts uncommitted messages too. A failover keeps
  * or loses those like any write, and the new primary continues after the kept ones. */
-#include "base/numbers.h"
 #include "consensus/leader/lease.h"
 #include "core/stream/delete_and_purge.h"
 #include "core/stream/message_ttl.h"

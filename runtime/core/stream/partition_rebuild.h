@@ -5,7 +5,6 @@
 #include "core/common/context.h"
 
 struct core_partition;
-struct core_replica;
 
 /* Starts a rebuild. partition->rebuild is set until it ends. A small table is read at once. */
 void core_rebuild_start(struct core_partition *partition);

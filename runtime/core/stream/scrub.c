@@ -13,7 +13,6 @@
 #include "core/stream/scrub.h"
 
 #include "base/err.h"
-#include "base/numbers.h"
 #include "consensus/raft/scrub.h"
 #include "consensus/state/policy_msgpack.h"
 #include "core/common/closing.h"

@@ -3,7 +3,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/numbers.h"
 #include "core/object_store/uploads.h"
 #include "core/shards/active_replicas.h"
 #include "core/stream/delete_and_purge.h"

@@ -21,7 +21,6 @@
 #include "core/object_store/same_store_proof.h"
 #include "core/object_store/uploads.h"
 #include "core/stream/segments.h"
-#include "env/transport.h"
 #include "object/object.h"
 #include "stream/segment_file.h"
 

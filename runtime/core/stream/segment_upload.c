@@ -11,7 +11,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/numbers.h"
 #include "core/object_store/same_store_proof.h"
 #include "core/object_store/uploads.h"
 #include "core/shards/active_replicas.h"

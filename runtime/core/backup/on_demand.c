@@ -62,7 +62,7 @@ static void answer_flush_request(
     struct backup_segment_report segments = {0};
     if (checks_segments) backup_segment_check_begin(backup, serial, myco_read_u8(in));
     MYCO_MAP_EACH (struct core_replica, replica, &backup->core->replicas) {
-        if (replica->loading_epoch || !myco_shard_is_serving(replica->shard)) continue;
+        if (!core_replica_is_serving(replica)) continue;
         if (checks_segments && !backup_segment_check_is_done(backup, replica, &segments)) continue;
         myco_buf_u64(&offsets, replica->septum);
         myco_buf_u32(&offsets, replica->index);

@@ -49,7 +49,7 @@ static bool try_add_shard_to_batch(struct core_backup *backup, const struct back
     struct backup_batch *batch = &backup->batch;
     struct core_replica *replica = core_replica_find(backup->core, batch->septum, batch->shard);
     struct backup_export *export =
-        replica && !replica->loading_epoch && myco_shard_is_serving(replica->shard)
+        replica && core_replica_is_serving(replica)
             ? backup_prepare_shard_export(backup, replica, plan->log_uploads_per_snapshot)
             : NULL;
     if (!export) {

@@ -381,9 +381,8 @@ static void pack_shard(msgpack_packer *pack, struct myco_core *core,
     myco_pack_key_u64(pack, "bytes", myco_table_bytes(myco_shard_table(replica->shard)));
     pack_transfers(pack, core, replica);
     myco_pack_key_u64(pack, "offset", myco_shard_last_offset(replica->shard));
-    myco_pack_key_bool(pack, "serving",
-        !replica->loading_epoch && myco_shard_is_serving(replica->shard) &&
-            core_has_lease_or_sleeps(core));
+    myco_pack_key_bool(
+        pack, "serving", core_replica_is_serving(replica) && core_has_lease_or_sleeps(core));
 }
 
 /* Packs the inspect topic key/SEPTUM/KEY: the key's shard, whether or not the key exists. */

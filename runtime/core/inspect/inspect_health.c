@@ -32,8 +32,7 @@ struct unavailable_shards {
 
 static bool is_serving(struct myco_core *core, const struct core_replica *replica)
 {
-    return replica && !replica->loading_epoch && myco_shard_is_serving(replica->shard) &&
-           core_has_lease_or_sleeps(core);
+    return replica && core_replica_is_serving(replica) && core_has_lease_or_sleeps(core);
 }
 
 static enum outage_cause find_shard_outage_cause(

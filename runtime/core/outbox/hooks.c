@@ -29,8 +29,7 @@ static void on_tick(struct myco_core *core)
     CORE_EACH_ACTIVE (replica, core) {
         if (replica->outbox && !is_outbox_needed(replica->outbox)) core_outbox_free(replica);
         if (!replica->outbox && indexed_count < ENTRIES_INDEXED_PER_TICK_MAX &&
-            core_outbox_has_entries(replica) && !replica->loading_epoch &&
-            myco_shard_is_serving(replica->shard))
+            core_outbox_has_entries(replica) && core_replica_is_serving(replica))
             indexed_count += core_outbox_of(replica)->count;
         if (!replica->outbox) continue;
         core_outbox_wake(replica);

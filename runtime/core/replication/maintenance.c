@@ -30,9 +30,7 @@ bool core_indexing_blocks_readiness(struct myco_core *core, char *reason, size_t
 {
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
         const struct myco_septum_record *septum = core_septum_of(replica);
-        if (!septum || replica->loading_epoch || !myco_shard_is_serving(replica->shard) ||
-            is_indexed(replica, septum))
-            continue;
+        if (!septum || !core_replica_is_serving(replica) || is_indexed(replica, septum)) continue;
         snprintf(
             reason, size, "shard %u of %s is still being indexed", replica->index, septum->name);
         return true;
@@ -84,7 +82,7 @@ static void maintain_replica(struct core_replica *replica)
     core_limits_tick(replica->core, replica);
     core_partition_tick(replica);
     core_partition_update_metrics(replica);
-    bool is_serving = !replica->loading_epoch && myco_shard_is_serving(replica->shard);
+    bool is_serving = core_replica_is_serving(replica);
     core_update_key_count(
         replica, is_serving ? myco_table_count(myco_shard_table(replica->shard)) : 0);
 }

@@ -75,7 +75,6 @@ void core_reshard_start(struct myco_core *core, const char *name, uint32_t shard
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
     struct reshard_request *request = myco_alloc(sizeof *request);
-    struct myco_buf body = {0};
     *request = (struct reshard_request){.core = core,
         .shard_count = shards,
         .is_cancel = cancel,
@@ -83,7 +82,7 @@ void core_reshard_start(struct myco_core *core, const char *name, uint32_t shard
         .cb = cb,
         .data = data};
     myco_text_copy(request->name, sizeof request->name, name);
-    myco_core_submit(core, MYCO_COMMAND_BARRIER, &body, timeout_ms, on_raft_barrier, request);
+    myco_core_catch_up(core, timeout_ms, on_raft_barrier, request);
 }
 
 void core_reshard_pack_status(msgpack_packer *pack, const struct myco_septum_record *septum)

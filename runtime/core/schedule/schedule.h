@@ -32,7 +32,7 @@ bool core_timed_items_are_loaded(struct core_replica *replica);
  * earlier requests add in the same log record. */
 void core_timed_prepare_add(struct core_replica *replica, const struct myco_timed_request *request,
     uint32_t added, struct myco_timed_outcome *outcome);
-/* Routes an operation to the septum _timed. Returns false if it must wait, or has ended. */
+/* Routes an operation to the septum _timed. */
 extern const struct core_retry_rule core_timed_retry_rule;
 /* Creates the septum _timed. Call it repeatedly until the septum exists. */
 void core_timed_create_septum(struct myco_core *core);

@@ -152,18 +152,10 @@ static void write_counter_value(int64_t number, bool packed, struct myco_buf *ou
         myco_buf_bytes(out, first, (size_t)(text + sizeof text - first));
         return;
     }
+    msgpack_packer pack;
     myco_buf_bytes(out, CORE_LUA_VALUE_MARKER, 2);
-    if (number >= -32 && number < 128) {
-        myco_buf_u8(out, (uint8_t)number);
-        return;
-    }
-    /* Use MessagePack's shortest form: 1, 2, 4 or 8 bytes, with the sign in the type byte. */
-    int width = 0;
-    uint64_t magnitude = number < 0 ? ~(uint64_t)number << 1 : (uint64_t)number;
-    while (width < 3 && magnitude >> (8 << width)) width++;
-    myco_buf_u8(out, (uint8_t)((number < 0 ? 0xD0 : 0xCC) + width));
-    for (int shift = (8 << width) - 8; shift >= 0; shift -= 8)
-        myco_buf_u8(out, (uint8_t)((uint64_t)number >> shift));
+    myco_pack_init(&pack, out);
+    msgpack_pack_int64(&pack, number);
 }
 
 static void set_put_outcome(struct core_outcome *out, struct myco_slice value)

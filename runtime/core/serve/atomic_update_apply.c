@@ -123,9 +123,7 @@ int core_change_read_current_entry(struct myco_core *core, struct core_replica *
     input->has_loader_expiry = core_backing_has_loader_expiry(septum, input->item->from_loader);
     latest->stored_value = latest->item.value;
     if (!needs_value(change->kind)) return 0;
-    if (latest->item.container) return core_flatten_paged_string(&latest->item, &latest->scratch);
-    return core_decompress_value(
-        &septum->options, latest->stored_value, &latest->scratch, &latest->item.value);
+    return core_read_plain_value(&septum->options, &latest->item, &latest->scratch);
 }
 
 int core_change_compress(const struct myco_septum_record *septum, struct core_latest_entry *latest,

@@ -32,8 +32,7 @@ bool core_writes_are_paused(const struct core_replica *replica)
 
 static int check_access(struct core_replica *replica, enum core_access access)
 {
-    if (!replica || replica->loading_epoch || !myco_shard_is_serving(replica->shard) ||
-        core_handover_is_proposed(replica))
+    if (!replica || !core_replica_is_serving(replica) || core_handover_is_proposed(replica))
         return MYCO_EUNAVAILABLE;
     if (replica->buffer.writes && !core_write_buffer_move_to_table(replica))
         return MYCO_EUNAVAILABLE;

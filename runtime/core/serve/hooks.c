@@ -24,9 +24,8 @@ static void open_serve_component(struct myco_core *core)
 static void forget_stats_of_deleted_septa(struct myco_core *core)
 {
     struct myco_map *stats = &core->serve->septum_stats;
-    uint64_t id;
     if (stats->count <= core->state->septum_count) return;
-    for (uint32_t cursor = 0; myco_map_next(stats, &cursor, &id);)
+    MYCO_MAP_EACH_KEY (id, stats)
         if (myco_state_septum_is_deleted(core->state, id)) myco_free(myco_map_del(stats, id));
 }
 

@@ -143,20 +143,12 @@ static bool has_uncommitted_write(struct core_replica *replica, struct myco_slic
     return myco_shard_is_locked(replica->shard) || latest.version != (found ? applied.version : 0);
 }
 
-/* Sets `item->value` to contiguous, uncompressed bytes, which may be in `scratch`. */
-static int read_uncompressed_value(
-    const struct myco_septum_record *septum, struct myco_table_item *item, struct myco_buf *scratch)
-{
-    if (item->container) return core_flatten_paged_string(item, scratch);
-    return core_decompress_value(&septum->options, item->value, scratch, &item->value);
-}
-
 static int reply_with_value(struct core_replica *replica, const struct myco_septum_record *septum,
     struct myco_table_item *item, const struct core_token *token)
 {
     struct myco_buf scratch = {0};
     uint64_t now_ms = core_expiry_now(replica);
-    int rc = read_uncompressed_value(septum, item, &scratch);
+    int rc = core_read_plain_value(&septum->options, item, &scratch);
     struct myco_result result = {.message = "",
         .value = item->value,
         .version = item->version,
@@ -183,7 +175,7 @@ static int recache_expired(struct core_replica *replica, const struct myco_septu
         outcome.expires_in_ms = ttl_ms;
         outcome.expires_at_ms = core_expiry_now(replica) + ttl_ms;
     }
-    int rc = read_uncompressed_value(septum, item, &uncompressed);
+    int rc = core_read_plain_value(&septum->options, item, &uncompressed);
     outcome.reply_value = item->value;
     if (!rc) rc = core_compress_value(&septum->options, item->value, &stored, &outcome.value);
     if (!rc)

@@ -40,8 +40,7 @@ struct core_septum_stats *core_septum_stats(struct myco_core *core, uint64_t sep
     return stats;
 }
 
-static const struct myco_septum_options *options_of(
-    const struct myco_core *core, const struct core_replica *replica)
+static const struct myco_septum_options *options_of(const struct core_replica *replica)
 {
     const struct myco_septum_record *septum = core_septum_of(replica);
     return septum ? &septum->options : NULL;
@@ -68,7 +67,7 @@ static bool can_evict(const struct core_replica *replica, const struct myco_sept
 
 bool core_is_evicting_cache(const struct core_replica *replica)
 {
-    const struct myco_septum_options *options = options_of(replica->core, replica);
+    const struct myco_septum_options *options = options_of(replica);
     return options && can_evict(replica, options);
 }
 
@@ -154,7 +153,7 @@ static int reinsert_entry(
 bool core_is_access_report_due(struct core_replica *replica, struct myco_table_item *item)
 {
     struct myco_table *table = myco_shard_table(replica->shard);
-    const struct myco_septum_options *options = options_of(replica->core, replica);
+    const struct myco_septum_options *options = options_of(replica);
     uint64_t report_ms = core_idle_report_interval_ms(options);
     if (!report_ms) return false;
     core_activate(replica); /* Keeps idle times advancing while other threads read the table. */
@@ -178,7 +177,7 @@ bool core_limits_find(struct myco_core *core, struct core_replica *replica, stru
     struct myco_table_item *item)
 {
     struct myco_table *table = myco_shard_table(replica->shard);
-    const struct myco_septum_options *options = options_of(core, replica);
+    const struct myco_septum_options *options = options_of(replica);
     struct core_septum_stats *stats = core_septum_stats(core, replica->septum);
     bool found = myco_table_find(table, key, item) && !has_expired(replica, item);
     if (found && options && is_idle(replica, options, item)) found = false;
@@ -195,7 +194,8 @@ bool core_limits_find(struct myco_core *core, struct core_replica *replica, stru
 bool core_limits_peek(struct myco_core *core, struct core_replica *replica, struct myco_slice key,
     struct myco_table_item *item)
 {
-    const struct myco_septum_options *options = options_of(core, replica);
+    (void)core;
+    const struct myco_septum_options *options = options_of(replica);
     return myco_table_find(myco_shard_table(replica->shard), key, item) &&
            !has_expired(replica, item) && !(options && is_idle(replica, options, item));
 }
@@ -226,7 +226,7 @@ static void drop_key_if_idle(struct myco_core *core, struct core_replica *replic
 bool core_limits_find_latest(struct myco_core *core, struct core_replica *replica,
     struct myco_slice key, struct myco_table_item *item)
 {
-    const struct myco_septum_options *options = options_of(core, replica);
+    const struct myco_septum_options *options = options_of(replica);
     if (options && options->idle_ms && !options->stream)
         drop_key_if_idle(core, replica, options, key);
     return myco_shard_find_latest(replica->shard, key, item);
@@ -457,7 +457,7 @@ static bool refers_to_other_keys(const struct myco_write *writes, size_t count)
 int core_limits_reserve_space(struct myco_core *core, struct core_replica *replica,
     const struct myco_write *writes, size_t count, struct core_space_reservation *claim)
 {
-    const struct myco_septum_options *options = options_of(core, replica);
+    const struct myco_septum_options *options = options_of(replica);
     *claim = (struct core_space_reservation){.septum = replica->septum, .shard = replica->index};
     if (!options) return 0;
     if (needs_usage_tracking(replica, options) &&
@@ -500,7 +500,7 @@ void core_limits_release_space(struct myco_core *core, const struct core_space_r
 
 bool core_limits_can_defer_enforcement(const struct core_replica *replica)
 {
-    const struct myco_septum_options *options = options_of(replica->core, replica);
+    const struct myco_septum_options *options = options_of(replica);
     if (core_memory_pressure(replica, NULL) >= CORE_PRESSURE_EVICT) return false;
     return !has_size_limit(options) ||
            (can_evict(replica, options) && !exceeds_limits(replica, options, 0, 0));
@@ -508,7 +508,7 @@ bool core_limits_can_defer_enforcement(const struct core_replica *replica)
 
 void core_evict_down_to_limits(struct core_replica *replica)
 {
-    const struct myco_septum_options *options = options_of(replica->core, replica);
+    const struct myco_septum_options *options = options_of(replica);
     struct eviction_round round = {.core = replica->core,
         .replica = replica,
         .options = options,
@@ -529,7 +529,7 @@ void core_limits_tick(struct myco_core *core, struct core_replica *replica)
     if (may_evict && options->kind == MYCO_SEPTUM_CACHE)
         core_eviction_policy_evaluate(core, septum);
     update_usage_tracking(replica, options);
-    if (replica->loading_epoch || !myco_shard_is_serving(replica->shard)) {
+    if (!core_replica_is_serving(replica)) {
         replica->usage_tracked_since_ms = core_expiry_now(replica);
         return;
     }

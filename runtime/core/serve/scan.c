@@ -22,9 +22,7 @@ static void begin_page(struct myco_buf *page)
 static int write_value(const struct core_scan *pass, struct myco_table_item item)
 {
     struct myco_buf plain_value = {0};
-    int rc = item.container ? core_flatten_paged_string(&item, &plain_value)
-                            : core_decompress_value(
-                                  &pass->septum->options, item.value, &plain_value, &item.value);
+    int rc = core_read_plain_value(&pass->septum->options, &item, &plain_value);
     if (!rc) myco_buf_slice(&pass->reply->value, item.value);
     myco_buf_free(&plain_value);
     return rc;

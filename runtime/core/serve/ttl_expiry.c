@@ -30,14 +30,9 @@
 #define RETRY_BUCKETS_PER_MS 32
 #define IDLE_SLACK_MS        1000 /* A margin, because idle time is recorded in whole seconds. */
 
-static bool is_serving(const struct core_replica *replica)
-{
-    return !replica->loading_epoch && myco_shard_is_serving(replica->shard);
-}
-
 static bool is_sweep_in_current_epoch(const struct core_replica *replica)
 {
-    return is_serving(replica) &&
+    return core_replica_is_serving(replica) &&
            replica->expiry.primary_epoch == myco_shard_replica_set(replica->shard)->epoch;
 }
 
@@ -288,7 +283,7 @@ int core_drop_expired_hash_fields(struct core_replica *replica, struct myco_slic
 
 bool core_expire_is_due(const struct core_replica *replica)
 {
-    if (!myco_table_has_ttls(myco_shard_table(replica->shard)) || !is_serving(replica))
+    if (!myco_table_has_ttls(myco_shard_table(replica->shard)) || !core_replica_is_serving(replica))
         return false;
     return core_expire_delay_ms(replica) == 0 ||
            myco_shard_applied_offset(replica->shard) < replica->expiry.batch_offset ||
@@ -344,7 +339,7 @@ void core_expire_on_options(struct core_replica *replica, const struct myco_sept
 
 uint64_t core_expire_delay_ms(const struct core_replica *replica)
 {
-    if (!is_serving(replica)) return UINT64_MAX;
+    if (!core_replica_is_serving(replica)) return UINT64_MAX;
     if (!is_sweep_in_current_epoch(replica)) return 0;
     uint64_t earliest_ms = replica->expiry.index.earliest_ms;
     if (!has_expirable_keys(replica) || earliest_ms == UINT64_MAX) return UINT64_MAX;

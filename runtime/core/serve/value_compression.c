@@ -57,3 +57,10 @@ int core_flatten_paged_string(struct myco_table_item *item, struct myco_buf *scr
     item->container = NULL;
     return 0;
 }
+
+int core_read_plain_value(const struct myco_septum_options *options, struct myco_table_item *item,
+    struct myco_buf *scratch)
+{
+    if (item->container) return core_flatten_paged_string(item, scratch);
+    return core_decompress_value(options, item->value, scratch, &item->value);
+}

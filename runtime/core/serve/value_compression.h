@@ -34,3 +34,6 @@ bool core_is_paged_string(const struct myco_table_item *item);
 /* If the item is a large string stored in pages, copies it into `scratch` and points the item
  * there. The caller frees `scratch`. Other items are left alone. Fails with ENOMEM. */
 int core_flatten_paged_string(struct myco_table_item *item, struct myco_buf *scratch);
+/* Sets `item->value` to contiguous, uncompressed bytes, which may be in `scratch`. */
+int core_read_plain_value(const struct myco_septum_options *options, struct myco_table_item *item,
+    struct myco_buf *scratch);

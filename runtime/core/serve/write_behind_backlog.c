@@ -264,7 +264,7 @@ void core_backlog_tick(struct core_replica *replica, size_t *budget)
 {
     const struct myco_septum_record *septum = core_septum_of(replica);
     if (replica->backlog) drop_outdated_indexes(replica);
-    if (!septum || replica->loading_epoch || !myco_shard_is_serving(replica->shard)) return;
+    if (!septum || !core_replica_is_serving(replica)) return;
     for (uint32_t i = 0; i < septum->writer_count; i++) {
         const struct myco_writer *writer = &septum->writers[i];
         uint64_t cursor = writer_saved_offset(replica, writer->id);
@@ -354,7 +354,6 @@ static int add_pending_change_to_page(
     struct backlog_page *page, struct core_replica *replica, const struct core_pending_key *pending)
 {
     struct myco_table_item item;
-    struct myco_slice value = {NULL, 0};
     enum myco_watch_kind kind = MYCO_WATCH_PUT;
     int rc = 0;
     bool found = myco_table_find(myco_shard_table(replica->shard), key_of(pending), &item);
@@ -363,21 +362,17 @@ static int add_pending_change_to_page(
         kind = MYCO_WATCH_DEL;
     } else if (item.expires_ms == CORE_TOMBSTONE_EXPIRED) {
         kind = MYCO_WATCH_EXPIRE;
-    } else if (core_is_paged_string(&item)) {
-        rc = core_flatten_paged_string(&item, &page->scratch);
-        value = item.value;
-    } else if (item.container) {
+    } else if (item.container && !core_is_paged_string(&item)) {
         kind = MYCO_WATCH_EDIT;
     } else {
-        rc = core_decompress_value(
-            &core_septum_of(replica)->options, item.value, &page->scratch, &value);
+        rc = core_read_plain_value(&core_septum_of(replica)->options, &item, &page->scratch);
     }
     if (rc) return rc;
     myco_buf_u8(&page->events, (uint8_t)kind);
     myco_buf_u64(&page->events, pending->version);
     myco_buf_u64(&page->events, pending->time_ms);
     myco_buf_slice(&page->events, key_of(pending));
-    myco_buf_slice(&page->events, value);
+    myco_buf_slice(&page->events, kind == MYCO_WATCH_PUT ? item.value : myco_bytes(NULL, 0));
     page->count++;
     return 0;
 }

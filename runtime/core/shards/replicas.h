@@ -143,6 +143,11 @@ bool core_replica_uses_journal(const struct core_replica *replica); /* True unle
 bool core_replica_is_primary(const struct core_replica *replica);
 uint32_t core_primary_count(struct myco_core *core);
 
+static inline bool core_replica_is_serving(const struct core_replica *replica)
+{
+    return !replica->loading_epoch && myco_shard_is_serving(replica->shard);
+}
+
 /* Writes a note to disk that the journal may have lost acknowledged writes. */
 void core_mark_journal_incomplete(struct myco_core *core);
 /* Returns whether a primary handover is proposed. The successor may then already be serving. */

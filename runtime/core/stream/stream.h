@@ -27,7 +27,7 @@
  *     dead_letters.c        messages that have exhausted their attempts in a group
  *     requests.c            serves requests on the primary, or parks them until it can reply
  *     stream_client.c       the client side of appends, reads and trims
- *     producer_sequences.c  the client side of publishing with sequence numbers
+ *     sequenced_publish_client.c  the client side of publishing with sequence numbers
  *     subject_bindings.c    maps subjects to the streams that store them
  *     consumer.c            a local consumer: fetches, delivers and acknowledges messages
  *     pull_consumer.c       pull consumers, which fetch only on demand */

@@ -67,7 +67,7 @@ describe("an application after workflow finish", function()
     local sync <close> = copy_blog(POSTS .. "; create table a.posts like posts", nil,
       '{ "a.*", "b.*", "blog.*", "c.*", "d.*" }')
     assert.same({ "search_path a", "search_path b", "search_path c", "upper case d.Own" }, sync:finish(0).note)
-    assert.equal('"$user", public, blog, d', to:ask "show search_path")
+    assert.equal('"$user", public, blog, c, d', to:ask "show search_path")
   end)
 
   it("finds the tables and sequences of a PostgreSQL schema that was in its search_path, or is mapped", function()
@@ -93,6 +93,12 @@ describe("an application after workflow finish", function()
     assert.same({}, sync:finish(0).note)
     assert.equal("5|3|0", to:ask "select posts.id, later.id, (select count(*) from labels) from posts, later")
     assert.equal('"$user", public', to:ask "show search_path")
+  end)
+
+  it("finds the tables to which a pattern has given other names", function()
+    local sync <close> = copy_blog(POSTS, 'tables = { ["blog.*"] = "app.x_*" }')
+    sync:finish(0)
+    assert.equal("1", to:ask "table x_posts")
   end)
 
   it("does not lose the rows that were written while a pattern had no effect", function()
@@ -122,6 +128,7 @@ describe("an application after workflow finish", function()
       .. "; create table u like t1; alter table u add constraint odd check (v <> exact)")
     assert.matches("blog.u: check constraint odd: .*ignores case", (sync:run(0, "finish")))
     assert.same({}, sync:finish(0).statement)
+    assert.matches("but not accents", (sync:run(0, "finish", "--dry-run")))
     for i, check in ipairs(checks) do
       local into <const>, from_rows <const>, to_rows <const> = ("into t%d (id, v) values"):format(i), {}, {}
       for id, value in ipairs { "new", "NEW", "paid", "Admin" } do

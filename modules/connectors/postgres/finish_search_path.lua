@@ -30,7 +30,7 @@ local function list_wanted(plan)
   local wanted <const>, by_name <const> = {}, {}
   for _, pair in ipairs(plan.pairs) do
     local name <const>, rank <const> = pair.target.schema, pair.source.search_rank
-    if rank and pair.source.name == pair.target.name then
+    if rank then
       if not by_name[name] then
         by_name[name] = { name = name, rank = rank, tables = {} }
         wanted[#wanted + 1] = by_name[name]
@@ -42,32 +42,36 @@ local function list_wanted(plan)
   return wanted
 end
 
--- Returns the schemas that are searched before this one, or that have an equal claim to be.
+-- Returns the schemas that are already searched before this one, and those that have an equal claim to be.
 local function list_rivals(schema, path, wanted)
-  local rivals <const> = { "pg_catalog" }
+  local earlier <const>, claimants <const> = { "pg_catalog" }, {}
   for _, name in ipairs(path) do
-    if name == schema.name then return rivals end
-    rivals[#rivals + 1] = name
+    if name == schema.name then return earlier, claimants end
+    earlier[#earlier + 1] = name
   end
   for _, other in ipairs(wanted) do
-    if other ~= schema and other.rank <= schema.rank then rivals[#rivals + 1] = other.name end
+    if other ~= schema and other.rank <= schema.rank then claimants[#claimants + 1] = other.name end
   end
-  return rivals
+  return earlier, claimants
 end
 
--- Leaves out a schema if an application would get another table than it means, without an error.
+-- Leaves out a schema if an application of another one would then get a wrong table, without an error. A table that is
+-- already in the path hides one of the same name either way.
 local function choose_schemas(plan)
   local db <const>, wanted <const>, chosen <const> = plan.destination, list_wanted(plan), {}
   local path <const> = json.decode(db:query("select to_json(current_schemas(false))")[1][1])
   for _, schema in ipairs(wanted) do
-    local other <const> =
-      db:query(SAME_NAME_SQL, json.encode(list_rivals(schema, path, wanted)), json.encode(schema.tables))[1]
+    local function find_same_name(schemas)
+      return schemas[1] and db:query(SAME_NAME_SQL, json.encode(schemas), json.encode(schema.tables))[1]
+    end
+    local earlier <const>, claimants <const> = list_rivals(schema, path, wanted)
+    local claimed <const> = find_same_name(claimants)
+    local other <const> = claimed or find_same_name(earlier)
     if other then
       plan:note(nil, "search_path", schema.name, ("the schema %s also has a table %s, so the application needs a role "
         .. "whose search_path starts with %s"):format(other[1], other[2], db:quote_name(schema.name)))
-    else
-      chosen[#chosen + 1] = schema.name
     end
+    if not claimed then chosen[#chosen + 1] = schema.name end
   end
   return chosen
 end

@@ -185,7 +185,6 @@ local function create(plan, state, pair, kind, object, replaced)
   end
   if sql then plan:add(kind, pair, ("create the %s %s"):format(LABELS[kind], object.name), sql) end
   if reason then plan:note(pair, LABELS[kind], source_name, reason) end
-  if object.remark then plan:note(pair, "collation", "of the check constraint " .. source_name, object.remark) end
   if object.name ~= source_name and not object.is_primary then
     plan:note(pair, "name", source_name, ("the %s is named %s, because the name is %s"):format(LABELS[kind],
       object.name, object.name == object.candidates[1] and "too long" or "in use"),
@@ -239,6 +238,7 @@ local function plan_object(plan, state, pair, kind, source_object)
     if named then state.is_matched[named] = true else plan:note(pair, LABELS[kind], source_object.name, reason) end
     return
   end
+  if object.remark then plan:note(pair, "collation", "of the check constraint " .. object.name, object.remark) end
   local is_comparable <const> = plan.is_same_engine or kind == "foreign_key" and pair.is_created
   local is_outdated = named and is_comparable and signature(plan, kind, named) ~= signature(plan, kind, object)
   if named and pair.is_created and not is_comparable then is_outdated = is_stale(pair, named, object) end

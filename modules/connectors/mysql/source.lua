@@ -29,6 +29,7 @@ local OPTIONS <const> = {
 ---@field columns string The SELECT list.
 ---@field floats table<integer, boolean> Which columns are 4-byte floats.
 ---@field order string[] The expressions by which the rows are ordered.
+---@field names string[] Their columns.
 
 ---@class connectors.mysql.reader: myco.sql_reader.handle
 ---@field query connectors.mysql.query?
@@ -40,12 +41,6 @@ local function quote_column(name) return "r." .. mysql_session.quote_name(name) 
 -- Returns whether `by` is NULL in some row. Uses <=>, because IS NULL is also true for the date 0000-00-00.
 local function order_column_has_nulls(handle)
   return sql_reader.exists(handle.session, handle.query.from, quote_column(handle.options.by) .. " <=> null")
-end
-
-local function count_ties(handle, key)
-  local order <const> = handle.query.order
-  return sql_reader.count(handle.session, handle.query.from,
-    ("%s = %s and %s"):format(order[1], key[1], columns.key_condition(order, "<=", key)))
 end
 
 local function describe_columns(column_set)
@@ -75,7 +70,9 @@ local function prepare_query(handle)
   local order_terms <const> = {}
   for i, name in ipairs(order_columns) do order_terms[i] = columns.column_sql(column_set.by_name[name], true) end
   local select_list <const>, is_float <const> = columns.select_list(column_set)
-  handle.query = { from = from_sql, columns = select_list, floats = is_float, order = order_terms }
+  handle.query = {
+    from = from_sql, columns = select_list, floats = is_float, order = order_terms, names = order_columns,
+  }
   handle.schemas, handle.row_limit = describe_columns(column_set), handle.row_limit or ROWS_INITIAL
   return true
 end
@@ -92,7 +89,10 @@ end
 local function select_sql(handle, after_key, end_position, by_max, highest_key)
   local query <const>, where <const> = handle.query, {}
   if handle.options.by then where[1] = query.order[1] .. " is not null" end
-  if after_key then where[#where + 1] = columns.key_condition(query.order, ">", after_key) end
+  if after_key then
+    where[#where + 1] = after_key.with_ties and ("%s >= %s"):format(query.order[1], after_key[1])
+      or columns.key_condition(query.order, ">", after_key)
+  end
   if end_position then
     where[#where + 1] = end_position.key and columns.key_condition(query.order, "<=", end_position.key) or "false"
   elseif highest_key then
@@ -165,5 +165,5 @@ end
 return sql_reader.source {
   connection = connection_options, options = OPTIONS, margin_min = LATE_ROW_MARGIN_MIN_S, open_session = open_session,
   prepare = prepare_query, sample = sample_max_and_open_transactions, page = read_page, highest = find_highest_key,
-  has_nulls = order_column_has_nulls, count_ties = count_ties,
+  has_nulls = order_column_has_nulls, key_fields = function(handle) return handle.query.names end,
 }

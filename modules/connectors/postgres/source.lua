@@ -55,12 +55,6 @@ local function has_null_in_by_column(handle)
   return sql_reader.exists(handle.session, handle.rows.from, handle.session:quote_name(handle.options.by) .. " is null")
 end
 
-local function count_ties(handle, key)
-  local session <const> = handle.session
-  return sql_reader.count(session, handle.rows.from, ("%s = %s and %s"):format(session:quote_name(handle.options.by),
-    session:quote_text(key[1]), paging.key_condition(session, handle.rows.order, "<=", key)))
-end
-
 local function prepare_query(handle)
   local session, options = handle.session, handle.options
   local from_clause, keys, code = columns.from_clause(session, options)
@@ -82,6 +76,8 @@ local function prepare_query(handle)
   if not ok then return nil, message, code end
   handle.schemas, message, code = columns.schemas(session, query)
   if not handle.schemas then return nil, message, code end
+  sql_reader.describe_collations(session, from_clause, handle.schemas[""].columns,
+    function(name) return session:quote_name(name) end)
   local order_columns = {}
   for i, name in ipairs(names) do order_columns[i] = session:quote_name(name) end
   for _, column in ipairs(query.columns) do column.key = is_key[column.name] end
@@ -130,7 +126,11 @@ end
 local function page_conditions(handle, after_key, stop, bound)
   local session, query, conditions = handle.session, handle.rows, {}
   if handle.options.by then conditions[1] = session:quote_name(handle.options.by) .. " is not null" end
-  if after_key then conditions[#conditions + 1] = paging.key_condition(session, query.order, ">", after_key) end
+  if after_key and after_key.with_ties then
+    conditions[1] = ("%s >= %s"):format(session:quote_name(handle.options.by), session:quote_text(after_key[1]))
+  elseif after_key then
+    conditions[#conditions + 1] = paging.key_condition(session, query.order, ">", after_key)
+  end
   if stop then
     conditions[#conditions + 1] = stop.key and paging.key_condition(session, query.order, "<=", stop.key) or "false"
   elseif bound then
@@ -180,7 +180,7 @@ end
 local source <const> = sql_reader.source {
   connection = connection_options, options = OPTIONS, open_session = open_session, prepare = prepare_query,
   sample = sample_watermark, page = read_page, highest = find_highest_key, has_nulls = has_null_in_by_column,
-  count_ties = count_ties,
+  key_fields = function(handle) return handle.names end,
 }
 
 -- Returns the position from which the rows with `by` >= `time_ms` are read. The column `by` must hold times.

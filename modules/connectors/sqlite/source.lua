@@ -26,6 +26,7 @@ local OPTIONS <const> = {
 ---@class connectors.sqlite.query The SQL fragments of the source's query, in which the rows have the alias `r`.
 ---@field from string The FROM clause.
 ---@field order string[] The columns by which the rows are ordered.
+---@field names string[] Their names, without an implicit rowid.
 ---@field latest_rowid_sql string? If `by` is the rowid: the query for the latest rowid that was assigned.
 ---@field has_unstable_rowid boolean? The order uses an implicit rowid, which VACUUM can renumber.
 
@@ -91,7 +92,8 @@ local function build_query(handle, table_info, from, column_names)
   end
   if not ok then return nil, message, code end
   return {
-    from = from, order = order, latest_rowid_sql = is_by_rowid and latest_rowid_sql(table_info, from, order[1]) or nil,
+    from = from, order = order, names = named_columns,
+    latest_rowid_sql = is_by_rowid and latest_rowid_sql(table_info, from, order[1]) or nil,
     has_unstable_rowid = order_column_names[#order_column_names] == rowid and table_info.rowid_column == nil,
   }
 end
@@ -127,6 +129,7 @@ local function prepare_query(handle)
   if not handle.query then return nil, message, code end
   warn_if_unindexed(handle)
   handle.schemas = table_schema.of_columns("sqlite", describe.describe_columns(column_names))
+  sql_reader.describe_collations(session, from_clause, handle.schemas[""].columns, quote_column)
   handle.data_version = nil -- Data versions of different sessions cannot be compared.
   return true
 end
@@ -152,7 +155,10 @@ local function select_sql(handle, after_key, stop_position, by_limit, highest_ke
   local query, where = handle.query, {}
   local columns = table.concat(query.order, ", ")
   if handle.options.by then where[1] = query.order[1] .. " is not null" end
-  if after_key then where[#where + 1] = key_condition(query, ">", after_key) end
+  if after_key then
+    where[#where + 1] = after_key.with_ties and ("%s >= %s"):format(query.order[1], after_key[1])
+      or key_condition(query, ">", after_key)
+  end
   if after_key and query.has_unstable_rowid then
     where[#where + 1] = ("%s = %s"):format(SCHEMA_VERSION_SQL, after_key[#query.order + 1])
   end
@@ -224,13 +230,6 @@ local function has_nulls(handle)
   return sql_reader.exists(handle.session, handle.query.from, handle.query.order[1] .. " is null")
 end
 
-local function count_ties(handle, key)
-  local ok <const>, message, code = check_rowids_unchanged(handle, key)
-  if not ok then return nil, message, code end
-  return sql_reader.count(handle.session, handle.query.from,
-    ("%s = %s and %s"):format(handle.query.order[1], key[1], key_condition(handle.query, "<=", key)))
-end
-
 -- Returns the value of the column `by` up to which rows may be read. Queries the table only if the database changed.
 local function poll_read_limit(handle)
   local version, message, code = handle.session:query("pragma data_version")
@@ -249,7 +248,7 @@ end
 return sql_reader.source {
   connection = require "connectors.sqlite.connection_options", options = OPTIONS, near = "machine",
   prepare = prepare_query, page = read_page, highest = find_highest_key, has_nulls = has_nulls, poll = poll_read_limit,
-  count_ties = count_ties,
+  key_fields = function(handle) return handle.query.names end,
   open_session = function(path, options) return sqlite_session.open(path, options.patience, "read") end,
   sample = function(handle) return { largest = handle.largest } end,
   due_ms = function(handle) return not handle.query.latest_rowid_sql and handle.watermark:due_ms() or nil end,

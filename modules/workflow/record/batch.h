@@ -33,12 +33,13 @@ enum rec_type {
 };
 
 enum {
-    REC_ESCAPED = 1,    /* The string still contains JSON backslash escapes. */
-    REC_JSON_SAFE = 2,  /* The string needs no escaping in JSON. */
-    REC_DIRTY = 4,      /* Its JSON must be re-encoded, not copied from the input line. */
-    REC_UNTYPED = 8,    /* From a text-only format; may be read as a number or date. */
-    REC_EXACT = 16,     /* The number is from a decimal column, not from a floating-point one. */
-    REC_UNRELIABLE = 32 /* In a delete (CDC): the deleted row may have had another value. */
+    REC_ESCAPED = 1,     /* The string still contains JSON backslash escapes. */
+    REC_JSON_SAFE = 2,   /* The string needs no escaping in JSON. */
+    REC_DIRTY = 4,       /* Its JSON must be re-encoded, not copied from the input line. */
+    REC_UNTYPED = 8,     /* From a text-only format; may be read as a number or date. */
+    REC_EXACT = 16,      /* The number is from a decimal column, not from a floating-point one. */
+    REC_UNRELIABLE = 32, /* In a delete (CDC): the deleted row may have had another value. */
+    REC_SQL_COLUMN = 64  /* Expressions treat it as SQL does. Such a string is a padded char(n). */
 };
 
 struct rec_cell {

@@ -427,6 +427,7 @@ void myco__define_batch_type(lua_State *L)
         {"summarize", myco__batch_summarize}, {"arrange", myco__batch_arrange_fields},
         {"restore", myco__batch_restore_row}, {"distrust", myco__batch_distrust_fields},
         {"to_delete", myco__batch_turn_into_delete}, {"split_updates", myco__batch_split_updates},
+        {"mark_column", myco__batch_mark_sql_column}, {"hashes", myco__batch_hash_rows},
         {"renumber", batch_renumber}, {NULL, NULL}};
     myco__define_record_type(L, MYCO_LUA_BATCH_METATABLE, methods, batch_gc);
 }

@@ -103,6 +103,9 @@ int myco__batch_write_direct_io(lua_State *L);
 void myco__define_bulk_writer(lua_State *L);
 
 int myco__batch_row_keys(lua_State *L);
+/* Batch methods in sql_rows.c. */
+int myco__batch_mark_sql_column(lua_State *L);
+int myco__batch_hash_rows(lua_State *L);
 
 /* A batch method in aggregate_binding.c. */
 int myco__batch_summarize(lua_State *L);

@@ -33,7 +33,7 @@ M.NO_KEY = "cannot identify rows without a primary key: set `key` to columns tha
 --- their first argument.
 ---@field highest function
 ---@field has_nulls function
----@field count_ties function?
+---@field key_fields function?
 ---@field poll function? (default: that of the watermark)
 ---@field due_ms function? (default: that of the watermark)
 
@@ -59,15 +59,20 @@ function M.exists(session, from, condition)
   return rows and rows[1] ~= nil, message, code
 end
 
+--- Sets `ignores_case` in the descriptions of text columns. A collation that the database cannot apply counts as such.
 ---@param session any
 ---@param from string
----@param condition string
----@return integer?
----@return string? message
----@return string? code
-function M.count(session, from, condition)
-  local rows <const>, message, code = session:query(("select count(*) from %s where %s"):format(from, condition))
-  return rows and math.tointeger(tonumber(rows[1][1])), message, code
+---@param columns myco.table_schema.column[]
+---@param quote fun(name: string): string Returns the SQL for a column.
+function M.describe_collations(session, from, columns, quote)
+  for _, column in ipairs(columns) do
+    local native <const> = column.native or not column.custom and "text" or ""
+    if column.type == "text" and (native == "text" or native:find "^character varying") then
+      local probe <const> = ("(select %s as v from %s where 1 = 0 union all select 'a') probe"):format(
+        quote(column.name), from)
+      column.ignores_case = M.exists(session, probe, "v = 'A'") ~= false or nil
+    end
+  end
 end
 
 --- Fails if a key column contains NULL. Every comparison with NULL is false, so such a row would be skipped.
@@ -126,7 +131,7 @@ local function open_source(driver, options, context)
     bind_handle(driver.sample))
   handle.source, message, code = sql_source.new(options, context, handle.batch, {
     page = bind_handle(driver.page), highest = bind_handle(driver.highest), has_nulls = bind_handle(driver.has_nulls),
-    count_ties = bind_handle(driver.count_ties),
+    key_fields = bind_handle(driver.key_fields),
     poll = bind_handle(driver.poll) or function() return handle.watermark:poll() end,
     due_ms = bind_handle(driver.due_ms) or function() return handle.watermark:due_ms() end,
   })

@@ -7,6 +7,7 @@ local loop <const> = require "mycorrizal.io.loop"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
+local tied_rows <const> = require "mycorrizal.connector.tied_rows"
 
 local M <const> = {}
 
@@ -15,8 +16,16 @@ local NULL_CHECK_INTERVAL_MS <const> = 60000
 local NULL_CHECK_PAUSE_FACTOR <const> = 10000 -- A check may scan the table, so a slow one is repeated rarely.
 local TIES_CHECK_PAUSE_FACTOR <const> = 1000 -- The same, while there are no new rows to read.
 
-local TIES_REMEDY <const> = "set `by` to a column that increases with every row, or use a `query` that selects only "
-  .. "the values of %s that can get no more rows"
+local EPOCH_SECONDS_MIN <const> = 1e9
+
+local TIES_MESSAGES <const> = {
+  new = "%d new rows have the same value in the column %s as rows that were already read, and would be skipped",
+  changed = "rows that were already read have changed, but still have the same value in the column %s, so the change "
+    .. "is not delivered",
+  unsure = "new rows may have the same value in the column %s as rows that were already read, of which some have left",
+}
+local TIES_REMEDY <const> = ": set `by` to a column that increases with every change, or write only to SQL tables with "
+  .. "the option `key`, which receive such rows again. Then use --from start"
 
 M.OPTIONS = {
   table = { type = "string", essential = true, doc = "table or view to read; a view requires `key`" },
@@ -35,7 +44,9 @@ M.OPTIONS = {
 ---@class myco.workflow.rows.position How far the source has read, in `by` order or in one scan of all rows.
 ---@field offset integer the number of rows before the position
 ---@field key any[]? the key of the last row that was read
----@field ties integer? The number of rows that were read with the `by` value of `key`, if that is known.
+---@field tied myco.tied_rows? The rows that were read with the `by` value of `key`, if they are known.
+---@field is_rewound boolean? These rows are read again next.
+---@field rewinds integer? How often that has happened.
 ---@field of string the table or query, and the `by` column, that the position belongs to
 ---@field round integer? Counts the scans of all rows; it increases when reading restarts from the first row.
 ---@field done boolean? True if this scan has read all rows.
@@ -44,10 +55,11 @@ M.OPTIONS = {
 ---@field page fun(from: any[]?, stop: myco.workflow.rows.position?, bound: any, highest: any[]?): integer?, any, any
 --- Reads the rows after the key `from` into the batch: up to the key of `stop`, or else up to the `by` value `bound` or
 --- the key `highest`. Returns their number, the last key, and whether rows were left over; or nil, message, code.
+--- If `from.with_ties` is set, the page starts at the first row with the `by` value of `from`.
 ---@field highest fun(): any[]|false|nil, string?, string? Returns the highest key, or false if there are no rows.
 ---@field poll (fun(): any, string?, string?)? Returns the highest `by` value that is safe to read, or nil if unchanged.
 ---@field has_nulls (fun(): boolean?, string?, string?)? Returns whether some row has NULL in the `by` column.
----@field count_ties (fun(key: any[]): integer?, string?, string?)? Counts the rows up to a key with its `by` value.
+---@field key_fields (fun(): string[])? Returns the names of the ordering columns. It requires `with_ties` in page().
 ---@field due_ms (fun(): number?)? Returns the time until poll() should be called again, or nil if no rows are pending.
 
 ---@class myco.workflow.rows
@@ -63,7 +75,6 @@ M.OPTIONS = {
 ---@field private has_moved boolean? True if the position changed without reading rows, and has yet to be reported.
 ---@field private null_check_ms number? The time of the next check for rows without a `by` value.
 ---@field private ties_check_ms number? The time of the next check for skipped rows, unless there are new rows.
----@field private has_warned_of_dates boolean?
 ---@field private density number? The number of rows per unit of the `by` column in the last page.
 local RowReader <const> = {}
 RowReader.__index = RowReader
@@ -201,48 +212,75 @@ function RowReader:lag()
 end
 
 -- Returns whether rows can have the same `by` value, and are then ordered by further columns.
-local function can_tie(self, key) return self.options.by and self.database.count_ties and key and key[2] ~= nil end
+local function can_tie(self, key) return self.options.by and self.database.key_fields and key and key[2] ~= nil end
 
--- Returns the number of rows with the `by` value of `key` that have been read, including the page in the batch.
-local function ties_after_page(self, key, row_count)
-  local values <const> = self.batch:keyed { self.options.by }
-  local is_same_value <const> = self.at.key and to_text(self.at.key[1]):lower() == to_text(key[1]):lower()
-  if is_same_value then return self.at.ties and self.at.ties + row_count end
-  local row, last_value = row_count, nil
-  while row > 0 and (values[row] or last_value) == (last_value or values[row]) do -- A failed row has no value.
-    row, last_value = row - 1, last_value or values[row]
+local function with_ties(key) return merge_tables(key, { with_ties = true }) end
+
+-- Returns the rows with the `by` value of `key` that have been read, including the page after `from` in the batch.
+local function ties_after_page(self, from, key, row_count)
+  local earlier, row = self.at.tied, 0
+  if not from or from.with_ties or to_text(from[1]):lower() ~= to_text(key[1]):lower() then
+    local values <const>, last_value = self.batch:keyed { self.options.by }, nil
+    earlier, row = tied_rows.NONE, row_count
+    while row > 0 and (values[row] or last_value) == (last_value or values[row]) do -- A failed row has no value.
+      row, last_value = row - 1, last_value or values[row]
+    end
   end
-  return row_count - row
+  return earlier and tied_rows.add(earlier, self.batch, row + 1, row_count, self.database.key_fields())
 end
 
--- A count cannot reveal a skipped row if another row has been deleted or updated, which is likely within a day.
-local function warn_of_dates(self, key)
-  if self.has_warned_of_dates or not to_text(key[1]):find "^%d%d%d%d%-%d%d%-%d%d$" then return end
-  self.has_warned_of_dates = true
-  self.context.log("warn", ("the column %s holds dates, so rows that are written later on the same day can be "
-    .. "missed: " .. TIES_REMEDY):format(self.options.by, self.options.by))
+-- Returns the rows that now have the `by` value of `last_key`, up to that key.
+local function read_ties(self, last_key)
+  local current, from = tied_rows.NONE, with_ties(last_key)
+  repeat
+    local row_count <const>, key, code = self.database.page(from, nil, nil, last_key)
+    if not row_count then return nil, key, code end
+    current, from = tied_rows.add(current, self.batch, 1, row_count, self.database.key_fields()), key
+  until row_count == 0 or deep_equal(key, last_key)
+  return current
 end
 
--- Fails if new rows have the last `by` value that was read, but sort before the position, so that no page has them.
+-- Returns whether a `by` value is from a clock, so that new rows no longer get it after `margin`.
+local function is_clock_time(value)
+  local time <const> = to_text(value):match "^%d+%-%d+%-%d+.(%d%d:[%d:.]+)"
+  return time and time:find "[1-9]" or (tonumber(to_text(value)) or 0) >= EPOCH_SECONDS_MIN
+end
+
+-- Finds the rows that have the last `by` value that was read, but are in no page. If all destinations overwrite their
+-- rows, it rewinds to the first row with that value. Otherwise, it fails instead of losing a row.
 local function check_ties(self, has_new_rows)
   local position <const>, started_ms <const> = self.at, loop.now_ms()
-  if not can_tie(self, position.key) or not has_new_rows and started_ms < (self.ties_check_ms or 0) then return true end
-  local count <const>, message, code = self.database.count_ties(position.key)
-  if not count then return nil, message, code end
-  self.ties_check_ms = started_ms + TIES_CHECK_PAUSE_FACTOR * (loop.now_ms() - started_ms)
-  if position.ties and count > position.ties then
-    return nil, ("%d new rows have the same value in the column %s as rows that were already read, and would be "
-      .. "skipped: " .. TIES_REMEDY .. ". Then use --from start"):format(
-      count - position.ties, self.options.by, self.options.by), "EINVAL"
+  if not can_tie(self, position.key) or position.is_rewound then return true end
+  if not has_new_rows and started_ms < (self.ties_check_ms or 0) then return true end
+  local current <const>, message, code = read_ties(self, position.key)
+  if not current then return nil, message, code end
+  self.ties_check_ms = started_ms
+    + math.max(self.options.every * 1000, TIES_CHECK_PAUSE_FACTOR * (loop.now_ms() - started_ms))
+  local difference <const>, count <const> = tied_rows.compare(position.tied or current, current)
+  if difference and self.context.upserts() then
+    self.has_moved = true
+    self.at = merge_tables(position,
+      { offset = position.offset + current.count, is_rewound = true, rewinds = (position.rewinds or 0) + 1 })
+    return true
+  elseif difference then
+    message = TIES_MESSAGES[difference]:format(count or self.options.by, self.options.by) .. TIES_REMEDY
+    if count or difference == "unsure" and not is_clock_time(position.key[1]) then return nil, message, "EINVAL" end
+    self.context.log("warn", message)
   end
-  if count ~= position.ties then self.at, self.has_moved = merge_tables(position, { ties = count }), true end
+  if not deep_equal(current, position.tied) then
+    self.at, self.has_moved = merge_tables(position, { tied = current }), true
+  end
   return true
 end
 
--- Reads the next page into the batch, and returns the number of its rows.
+-- Reads the next page into the batch, and returns the number of its rows. A destination that is behind another one also
+-- rewinds if that one has.
 local function read_page(self)
   local stop_position, position = self.stops[1], self.at
-  local row_count, key, has_more = self.database.page(position.key, stop_position, self.bound, self.highest or nil)
+  local rewinds <const> = (stop_position or position).rewinds
+  local from <const> = position.key and (position.is_rewound or rewinds ~= position.rewinds) and with_ties(position.key)
+    or position.key
+  local row_count, key, has_more = self.database.page(from, stop_position, self.bound, self.highest or nil)
   if not row_count then return nil, key, has_more end
   if stop_position and not has_more then
     self.at = table.remove(self.stops, 1)
@@ -250,9 +288,10 @@ local function read_page(self)
   end
   if row_count == 0 then return 0 end
   if self.options.by then update_row_density(self, position.key, key, row_count) end
-  local ties <const> = can_tie(self, key) and ties_after_page(self, key, row_count) or nil
-  if ties then warn_of_dates(self, key) end
-  self.at = { offset = position.offset + row_count, key = key, ties = ties, round = position.round, of = position.of }
+  self.at = {
+    offset = position.offset + row_count, key = key, round = position.round, of = position.of, rewinds = rewinds,
+    tied = can_tie(self, key) and ties_after_page(self, from, key, row_count) or nil,
+  }
   return row_count
 end
 
@@ -311,7 +350,8 @@ local function wait_for_new_rows(self)
     ok, message, code = check_ties(self, upper_bound ~= nil)
     if not ok then return nil, message, code end
     local due_ms = database.due_ms()
-    self.bound, self.is_last = upper_bound, is_once and (upper_bound ~= nil or due_ms == nil)
+    self.bound = upper_bound or self.has_moved and self.at.is_rewound and self.at.key[1] or nil
+    self.is_last = is_once and (upper_bound ~= nil or due_ms == nil)
     if not upper_bound and not self.is_last and not self.has_moved then
       task.sleep(math.min(self.options.every, (due_ms or math.huge) / 1000))
     end

@@ -29,6 +29,7 @@ local M <const> = {}
 ---@field precision integer? The digits of a decimal (nil: unlimited), or the fractional digits of a time.
 ---@field scale integer?
 ---@field length integer? The maximum number of characters or bytes.
+---@field ignores_case boolean? Unequal strings can compare as equal. It is not set for MySQL, where that is usual.
 ---@field zone boolean? True for a timestamp with a time zone.
 ---@field values string[]? The labels of an enum.
 ---@field enum { schema: string, name: string }? The name of a PostgreSQL enum type.

@@ -67,6 +67,15 @@ function M.reachable_endpoints(step)
   return linked_steps
 end
 
+-- Returns whether a record that is delivered again only overwrites its earlier version.
+local function upserts(step)
+  if step.role == "destination" then return step.side.options.tables ~= nil and step.options.key ~= nil end
+  for _, successor in ipairs(step.next) do
+    if aggregating_step.is_aggregating(successor) or not upserts(successor) then return false end
+  end
+  return true
+end
+
 --- Returns a step's context. Its field `machine` names this daemon if the workflow can move between daemons.
 ---@param run myco.workflow.run
 ---@param step myco.workflow.step
@@ -84,6 +93,7 @@ function M.new(run, step, overrides)
     is_input_failing = step.origin and function() return aggregating_step.is_input_failing(run, step) end,
     needs_value = function(field) return unchanged_columns.is_needed(step, field) end,
     selects_rows = function() return replica_paths.any_transform_from(step, unchanged_columns.selects_rows) end,
+    upserts = function() return upserts(step) end,
     is_running = function() return run.status == "running" end,
     log = function(level, message) options.log(level, ("%s: %s"):format(step.name, message)) end,
   }

@@ -3,14 +3,14 @@
  *     index:  [0][3][0][1][0][2][0][0]      open addressing; the number is slot + 1
  *     slots:  {k1,v1} {k2,v2} {k3,0}    …   appended; a removed entry has no value
  *
- * A removed entry still occupies its index cell, so that probing continues past it. When the slots
- * are full, the map is compacted, and doubles unless that freed more than a quarter of them. */
+ * A removed entry still occupies its index cell, so that probing continues past it, until a new
+ * entry takes the cell. When the slots are full, the map is compacted, and doubles unless that freed
+ * more than a quarter of them. */
 #include "base/map.h"
 
 #include <string.h>
 
 #include "base/assert.h"
-#include "base/hash.h"
 #include "base/mem.h"
 
 #define SLOTS_MIN 8
@@ -22,9 +22,11 @@ void myco_map_free(struct myco_map *map)
     *map = (struct myco_map){0};
 }
 
+/* Multiplicative hashing: the high bits of the product depend on all bits of the key. */
 static uint32_t home_cell_index(const struct myco_map *map, uint64_t key)
 {
-    return (uint32_t)myco_hash_mix(key, 0) & (map->index_size - 1);
+    uint64_t product = (key ^ (key >> 32)) * UINT64_C(0x9e3779b97f4a7c15);
+    return (uint32_t)(((product >> 32) * map->index_size) >> 32);
 }
 
 static struct myco_map_slot *find_slot(const struct myco_map *map, uint64_t key)
@@ -41,7 +43,8 @@ static struct myco_map_slot *find_slot(const struct myco_map *map, uint64_t key)
 static void add_slot_to_index(struct myco_map *map, uint32_t slot)
 {
     uint32_t cell = home_cell_index(map, map->slots[slot].key);
-    while (map->index[cell] != 0) cell = (cell + 1) & (map->index_size - 1);
+    while (map->index[cell] != 0 && map->slots[map->index[cell] - 1].value != 0)
+        cell = (cell + 1) & (map->index_size - 1);
     map->index[cell] = slot + 1;
 }
 

@@ -90,6 +90,35 @@ static void test_numbers(void)
     myco_map_free(&map);
 }
 
+/* Returns the most cells that a lookup can probe. */
+static uint32_t longest_probe(const struct myco_map *map)
+{
+    uint32_t longest = 0;
+    for (uint32_t cell = 0, length = 0; cell < map->index_size; cell++) {
+        length = map->index[cell] ? length + 1 : 0;
+        if (length > longest) longest = length;
+    }
+    return longest;
+}
+
+static void test_probe_lengths(void)
+{
+    enum { KEY_COUNT = 5000, PROBE_MAX = 100 };
+    uint32_t longest = 0;
+    for (int shift = 0; shift <= 50; shift++) {
+        struct myco_map map = {0};
+        for (uint64_t i = 1; i <= KEY_COUNT; i++) myco_map_put_u64(&map, i << shift, 1);
+        for (int i = 0; i < KEY_COUNT / 2; i++) {
+            myco_map_put_u64(&map, 0, 1);
+            myco_map_del_u64(&map, 0);
+        }
+        if (longest_probe(&map) > longest) longest = longest_probe(&map);
+        myco_map_free(&map);
+    }
+    ok(longest < PROBE_MAX,
+        "lookups stay short for regular keys, and after many removals of one (%u)", longest);
+}
+
 struct chained_item {
     int value;
     struct chained_item *next;
@@ -117,5 +146,6 @@ int main(void)
     test_remove_while_iterating();
     test_model();
     test_numbers();
+    test_probe_lengths();
     return plan_done();
 }

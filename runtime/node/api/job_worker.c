@@ -31,6 +31,7 @@ struct myco_worker {
     bool wants_spare_jobs;
     uint64_t last_job_ms; /* When the host last received a job. */
     struct myco_timer spare_timer;
+    struct myco_deferred spare_task; /* Takes spare jobs while the host runs its current one. */
     char queue[QUEUE_NAME_SIZE];
 };
 
@@ -81,6 +82,7 @@ static void return_spare_jobs(void *data)
     worker->short_job_count = 0;
     worker->wants_spare_jobs = false;
     myco_timer_stop(&worker->spare_timer);
+    myco_defer_cancel(&worker->spare_task);
     for (struct job_attempt *attempt; (attempt = pop_spare_job(worker));) node_job_return(attempt);
 }
 
@@ -113,10 +115,11 @@ static void on_spare_job_taken(const struct myco_result *result, void *data)
     node_handle_unref(&worker->handle);
 }
 
-static void take_spare_jobs(struct myco_worker *worker)
+static void take_spare_jobs(void *data)
 {
+    struct myco_worker *worker = data;
     struct myco *node = worker->handle.node;
-    if (worker->short_job_count < SHORT_JOBS_MIN || !worker->announcements) return;
+    if (worker->short_job_count < SHORT_JOBS_MIN || node->is_closing) return;
     if (!myco_state_feature(node->core->state, MYCO_FEATURE_JOB_LIMITS)) return;
     worker->wants_spare_jobs = true;
     for (; worker->spare_count < SPARE_JOBS_MAX; worker->spare_count++) {
@@ -135,7 +138,9 @@ static void complete_with_job(struct job_take_request *request, struct job_attem
         myco_timer_stop(&worker->spare_timer);
     else
         myco_timer_start(&worker->spare_timer, SPARE_HOLD_MS, 0);
-    take_spare_jobs(worker);
+    if (worker->announcements)
+        myco_defer(
+            myco_uv_env(worker->handle.node->env), &worker->spare_task, take_spare_jobs, worker);
     complete_request(request, &attempt->job, 0, "");
 }
 

@@ -39,17 +39,17 @@ local function query(sql)
   return psql.out
 end
 
--- Returns whether there was a batch.
-local function relay_batch(state)
+-- Returns whether there was a batch. `key` stores the ID of the table's last batch.
+local function relay_batch(state, key)
   local batch
-  assert(state:transaction("last_batch", function(tx)
+  assert(state:transaction(key, function(tx)
     -- Read this key before the rows. If another relay overtakes this one, the commit then fails and this function runs
     -- again, which is harmless. With the opposite order, a slow relay would push an old batch again.
-    local last_batch <const> = tx:get "last_batch"
+    local last_batch <const> = tx:get(key)
     local rows <const> = assert(json.decode(query(CLAIM_BATCH)))
     batch = rows[1] and rows[1].batch
     if not batch or batch == last_batch then return true end
-    tx:put("last_batch", batch)
+    tx:put(key, batch)
     for _, row in ipairs(rows) do tx:push(row.queue, row.data) end
   end))
   if batch then query(DELETE_BATCH:format(batch)) end
@@ -61,8 +61,9 @@ return {
     assert(node:ready())
     local state <const> = assert(node.mycel:septum("postgres-relay", { kind = "durable" }))
     task.spawn(function() -- After an error, the node logs it and restarts this script.
+      local key <const> = assert(query("select id from job_outbox_identity"):match "%S+", "job_outbox_identity is empty")
       while true do
-        if not relay_batch(state) then task.sleep(POLL_INTERVAL) end
+        if not relay_batch(state, key) then task.sleep(POLL_INTERVAL) end
       end
     end)
     return { stop = function() end }

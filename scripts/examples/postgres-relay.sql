@@ -10,3 +10,6 @@ create table job_outbox (
   batch uuid -- Only the relay sets this column.
 );
 create index on job_outbox (batch) where batch is not null;
+
+-- Distinguishes this table from those of other databases whose relays use the same cluster.
+create table job_outbox_identity as select gen_random_uuid() as id;

@@ -29,7 +29,7 @@ local FINISH_JOBS <const> = [[
   local _ <close> = assert(jobs:work("mail", function(job)
     if job.data == "end" then has_ended = true else seen[#seen + 1] = job.data end
   end))
-  assert(mycel:septum("postgres-relay"):transaction("last_batch", function(tx) tx:push("mail", "end") end))
+  assert(mycel:septum("postgres-relay"):transaction("%s", function(tx) tx:push("mail", "end") end))
   repeat task.sleep "20ms" until has_ended and #assert(jobs:list "mail") == 0
   table.sort(seen)
   print(require("mycorrizal.json").encode(seen))]]
@@ -60,9 +60,10 @@ describe("the PostgreSQL relay example", function()
     for _, name in ipairs(names) do open_gate(name, "before-claim") end
   end
 
-  local function spawn_node(name)
+  local function spawn_node(name, schema)
     local path <const> = ("PATH=%s:%s"):format(cluster.folder, os.getenv "PATH")
-    cluster:spawn(name, { environment = { path, ("GATES=%s/%s"):format(cluster.folder, name) } })
+    local search_path <const> = "PGOPTIONS=-csearch_path=" .. (schema or "public")
+    cluster:spawn(name, { environment = { path, search_path, ("GATES=%s/%s"):format(cluster.folder, name) } })
   end
 
   local function kill_and_restart(name, while_down)
@@ -82,7 +83,7 @@ describe("the PostgreSQL relay example", function()
 
   -- The job "end" passes through the same outbox as the relay's jobs, so it arrives after them.
   local function finish_jobs()
-    local ran <const> = cluster:pulse("n1", "-e", FINISH_JOBS)
+    local ran <const> = cluster:pulse("n1", "-e", FINISH_JOBS:format(database:ask "select id from job_outbox_identity"))
     assert.equal(0, ran.status, ran.err)
     return json.decode(ran.out)
   end
@@ -166,6 +167,28 @@ describe("the PostgreSQL relay example", function()
     end
     assert.same(expected, finish_jobs())
     assert.equal("1\n", cluster:pulse("n1", "count", "postgres-relay").out)
+  end)
+
+  it("pushes a row once while another relay serves a second table", function()
+    database:ask("create schema other; set search_path = other;" .. helper.read "scripts/examples/postgres-relay.sql")
+    cluster:stop("n3", "sigkill")
+    spawn_node("n3", "other")
+    cluster:wait_ready "n3"
+    hold_relays { "n1" }
+    close_gate("n2", "before-delete")
+    database:ask(insert_sql "a")
+    wait_at_gate("n2", "before-delete")
+    database:ask "insert into other.job_outbox (queue, data) values ('other', 'b')"
+    helper.wait_until("the second table", 60, function()
+      return database:ask "select count(*) from other.job_outbox" == "0"
+    end)
+    release_relays { "n1" }
+    wait_until_relayed()
+    open_gate("n2", "before-delete")
+    assert.same({ "a" }, finish_jobs())
+    kill_and_restart "n3"
+    local other_key <const> = database:ask "select id from other.job_outbox_identity"
+    assert.equal(0, cluster:pulse("n1", "del", "postgres-relay", other_key).status)
   end)
 
   it("rejects a row that it could not push", function()

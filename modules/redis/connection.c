@@ -218,6 +218,8 @@ static void store_peer_address(struct redis_connection *connection)
 {
     struct sockaddr_storage peer;
     int address_size = sizeof peer;
+    /* A connection that was reset has no address, but may still have input. */
+    connection->is_remote = true;
     if (uv_tcp_getpeername(&connection->socket, (struct sockaddr *)&peer, &address_size)) return;
     listener_format_address(&peer, connection->address, sizeof connection->address);
     connection->is_remote = !listener_is_loopback(&peer);

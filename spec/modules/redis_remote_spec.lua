@@ -1,0 +1,35 @@
+-- Without users, the redis module serves only clients that are known to be on the same machine.
+
+local helper <const> = require "spec.support.helper"
+local redis_nodes <const> = require "spec.support.redis_nodes"
+local resp <const> = require "spec.support.resp"
+local task <const> = require "mycorrizal.task"
+local uv <const> = require "luv"
+
+describe("the redis module without users", function()
+  it("rejects a client that hides its address by resetting the connection before it is accepted", function()
+    local folder <const> = helper.new_folder()
+    local node <const>, address <const> = redis_nodes.start(folder)
+    finally(function()
+      uv.kill(node.pid, "sigcont")
+      helper.stop_node(node)
+      helper.remove(folder)
+    end)
+    local observer <const> = resp.connect(address)
+    assert.equal("+OK", observer:ask("set", "key", "local"):match "^%S+")
+
+    uv.kill(node.pid, "sigstop")
+    local tcp <const> = uv.new_tcp()
+    task.await(tcp.connect, tcp, "127.0.0.1", tonumber(address:match "%d+$"))
+    assert(tcp:try_write(resp.command { "set", "key", "unknown" }))
+    task.await(tcp.close_reset, tcp)
+    uv.kill(node.pid, "sigcont")
+
+    helper.wait_until("the end of the second connection", 30, function()
+      local info <const> = observer:ask "info"
+      return tonumber(info:match "total_connections_received:(%d+)") >= 2 and info:find "connected_clients:1%D"
+    end)
+    assert.matches("local", observer:ask("get", "key"))
+    observer:close()
+  end)
+end)

@@ -313,7 +313,7 @@ static void choose_type(struct pq_column *column, struct pq_type *type, struct m
     if (pq_infer_unknown_parts(&column->stats, type) && !is_declared) return;
     myco_buf_printf(warnings,
         is_declared ? "some values of the field '%.200s' do not fit the Parquet type of their "
-                      "source column, so the column has the type %s"
+                      "source column or of earlier files, so the column has the type %s"
                     : "the values of the field '%.200s' have no common Parquet type, so the column "
                       "has the type %s",
         type->name, pq_type_label(type, label));

@@ -53,12 +53,13 @@ describe("the Parquet files of one destination", function()
     assert.equal("-; bool None; bool True", column "new")
   end)
 
+  local FIXED <const> = 'schema_changes = "add"'
   for first, types in pairs { ["1"] = "INT64 .* DOUBLE", null = "STRING .* DOUBLE" } do
     it(("stop the workflow if 0.5 follows %s, and the remedies work"):format(first), function()
       input(('{"k":"a","x":%s}\n'):format(first))
       once.succeed(folder, steps())
       input '{"k":"b","x":0.5}\n'
-      local ran <const> = once.run(folder, steps())
+      local ran <const> = once.run(folder, steps(FIXED))
       assert.not_equal(0, ran.status)
       assert.matches("column 'x' has the type " .. types, ran.err)
       assert.is_nil(uv.fs_stat(folder .. "/b.parquet"))
@@ -120,7 +121,7 @@ describe("the Parquet files of one destination", function()
     assert.equal("struct<p: double, q: bool> {'p': 1.0, 'q': True}; "
       .. "struct<p: double, q: bool, r: int64> {'p': 1.5, 'q': None, 'r': 2}", column "o")
     input '{"k":"c","o":{"r":2.5}}\n'
-    assert.matches("other types inside", once.run(folder, steps(nil, "new-{k}.parquet") .. schema).err)
+    assert.matches("other types inside", once.run(folder, steps(FIXED, "new-{k}.parquet") .. schema).err)
     once.succeed(folder, steps(nil, "other-{k}.parquet") .. schema:gsub(" }", ', ["o.r"] = "decimal(5,2)" }'))
     assert.matches("struct<p: double, r: decimal128(5, 2), q: bool>", column("o", "other-*"), 1, true)
   end)
@@ -161,9 +162,9 @@ describe("the Parquet files of one destination", function()
   end)
 
   it("have separate columns for each directory, unless directories differ only in a time", function()
-    local to_lake <const> = steps(nil, "{k}/{at:%Y/%m}/{day}/part.parquet")
+    local to_lake <const> = steps(nil, "{k}/{at:%Y/%m}/part.parquet")
     local function event(k, month, x)
-      return ('{"k":"%s","at":"2026-0%d-01T00:00:00Z","day":"2026-0%d-01",%s}\n'):format(k, month, month, x)
+      return ('{"k":"%s","at":"2026-0%d-01T00:00:00Z",%s}\n'):format(k, month, x)
     end
     input(event("a", 1, '"x":0.5,"own":1') .. event("b", 1, '"x":"text"'))
     once.succeed(folder, to_lake)
@@ -173,15 +174,32 @@ describe("the Parquet files of one destination", function()
     for i = 1, 2 do helper.remove(("%s/%d.in"):format(folder, i)) end
     input(event("b", 3, '"x":"more"') .. event("a", 3, '"x":2'))
     once.succeed(folder, to_lake)
-    assert.equal("double 0.5; double 1.0; double 2.0; string text; string more", column("x", "*/*/*/*/*.parquet"))
-    assert.equal("-; -", column("own", "b/*/*/*/*.parquet"))
+    assert.equal("double 0.5; double 1.0; double 2.0; string text; string more", column("x", "*/*/*/*.parquet"))
+    assert.equal("-; -", column("own", "b/*/*/*.parquet"))
   end)
 
-  it("have separate columns for directories whose names only resemble dates", function()
-    input '{"k":"4000-10","x":1}\n{"k":"2001-77","x":"a"}\n{"k":"2001-0123","x":true}\n'
-    once.succeed(folder, steps(nil, "{k}/part.parquet"))
-    assert.equal("bool True; string a; int64 1", column("x", "*/*.parquet"))
+  it("have separate columns for directories that a field names after dates, with a warning of other types", function()
+    local logs <const> = {}
+    for day, fields in ipairs { '"x":1,"own":1', '"x":2', '"x":0.5', '"x":"a"' } do
+      input(('{"day":"2026-01-0%d",%s}\n'):format(day, fields))
+      logs[day] = select(2, once.succeed(folder, steps(nil, "{day}/part.parquet")))
+    end
+    assert.equal("int64 1; int64 2; double 0.5; string a", column("x", "*/*.parquet"))
+    assert.equal("int64 1; -; -; -", column("own", "*/*.parquet"))
+    assert.not_matches("union_by_name", logs[2])
+    assert.matches("'x' has different types for 2026%-01%-01 and 2026%-01%-03.*union_by_name", logs[3])
   end)
+
+  for _, path in ipairs { "{k}.parquet", "{at:%Y}/part.parquet", "{same}/part.parquet" } do
+    it("get a wider type and a warning by default in the templated path " .. path, function()
+      input '{"k":"a","at":"2025-01-01T00:00:00Z","same":"s","x":1}\n'
+      once.succeed(folder, steps(nil, path))
+      input '{"k":"b","at":"2026-01-01T00:00:00Z","same":"s","x":0.5}\n'
+      local _, log <const> = once.succeed(folder, steps(nil, path))
+      assert.matches("'x' has the type INT64 .* union_by_name", log)
+      assert.matches("double 0.5", column("x", path:find "/" and "*/*.parquet" or nil), 1, true)
+    end)
+  end
 
   it("store the columns of a bounded number of directories, and read the others from their files", function()
     local series <const> = parquet_spool.series({ path = "{k}/x.parquet", template = true, schema_changes = "add" }, {})
@@ -259,7 +277,8 @@ describe("the Parquet files of one destination", function()
     local url <const> = ("s3://spec/?endpoint=http://%s&path_style=yes"):format(server.upstream)
     local to_s3 <const> =
       ([[{ "file", name = "odd", path = "[13].in" }, { "file", name = "even", path = "2.in", after = {} },
-      { "s3", url = %q, path = "{k}-{part}.parquet", template = true, after = { "odd", "even" } }]]):format(url)
+      { "s3", url = %q, path = "{k}-{part}.parquet", template = true, after = { "odd", "even" }, %s }]])
+      :format(url, FIXED)
     input '{"k":"a","x":1}\n{"k":"b","x":0.5}\n'
     helper.write(folder .. "/2.in", "")
     once.succeed(folder, to_s3)
@@ -274,7 +293,7 @@ describe("the Parquet files of one destination", function()
     helper.remove(folder .. "/1.in")
     assert.matches("column 'x' has the type DOUBLE", once.run(folder, to_s3).err)
     local by_table <const> = ([[{ "file", path = "[45].in" },
-      { "s3", url = %q, path = "t/{_table}/{date}/{part}.parquet", template = true }]]):format(url)
+      { "s3", url = %q, path = "t/{_table}/{date}/{part}.parquet", template = true, %s }]]):format(url, FIXED)
     input '{"_table":"a","id":"x"}\n{"_table":"b","id":1}\n'
     helper.remove(folder .. "/flow.myco")
     once.succeed(folder, by_table)

@@ -47,10 +47,11 @@ local function check_release(version, archive)
     assert.equal("id,content\n1,aGVsbG//\n2,aGVsbG//\n", helper.read(folder .. "/files.csv"))
   end)
 
-  it("keeps the types of a Parquet directory, and gives a new one its own", function()
+  it("gives a new Parquet directory its own types, unless the values fit those that all directories shared", function()
     if parquet.why_not() then return pending(parquet.why_not()) end
     continue "lake"
-    assert.equal("double [0.5]\ndouble [2.0]\nstring ['text']\n", parquet.python(folder, [[
+    local second <const> = version == "83fa7ee6" and "int64 [2]" or "double [2.0]"
+    assert.equal(("double [0.5]\n%s\nstring ['text']\n"):format(second), parquet.python(folder, [[
       for path in sorted(glob.glob("lake/*/*/*.parquet")):
         values = pq.ParquetFile(path).read()["value"]
         print(values.type, values.to_pylist())]]))

@@ -173,13 +173,7 @@ function FieldTemplate:group(batch)
   return groups, failures
 end
 
--- Returns whether a value is an ISO month, or starts with an ISO date.
-local function is_date(value)
-  local month <const>, rest <const> = value:match "^[12]%d%d%d%-(%d%d)(.*)$"
-  return month ~= nil and month >= "01" and month <= "12" and (rest == "" or rest:find "^%-[0-3]%d%f[%D]" ~= nil)
-end
-
---- Describes the data set to which a group's file belongs: its directory, except for the parts that are times.
+--- Describes the data set to which a group's file belongs: its directory, except for its formatted times.
 ---@param group { rows: integer[], columns: table<integer, string>[] } A result of group().
 ---@return string name The values that select the data set, apart from `_table`. Each begins with a slash.
 ---@return string pattern The group's text, with `{}` in place of the values that vary within the data set.
@@ -189,7 +183,7 @@ function FieldTemplate:data_set_of(group)
   for i = #self.fields, 1, -1 do
     local field <const>, value <const> = self.fields[i], group.columns[i][group.rows[1]]
     is_in_directory = is_in_directory or pieces[field.index + 1]:find("/", 1, true) ~= nil
-    local selects <const> = is_in_directory and not field.time and not is_date(value)
+    local selects <const> = is_in_directory and not field.time
     pieces[field.index] = (selects or field.name == "_table") and value or value:gsub("[^/]+", "{}")
     if selects and field.name ~= "_table" then name = "/" .. value .. name end
   end

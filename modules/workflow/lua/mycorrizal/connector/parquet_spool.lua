@@ -3,6 +3,7 @@
 -- table or a directory) the same column types (modules/parquet/column_set.h). The destination stores the series in each
 -- checkpoint, and publishes a file only after the checkpoint that follows the end of its spool.
 
+local base64 <const> = require "mycorrizal.util.base64"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local parquet <const> = require "mycorrizal.io.parquet"
 local parquet_named_rows <const> = require "mycorrizal.connector.parquet_named_rows"
@@ -16,9 +17,10 @@ M.HEADER = ("<c1s4"):pack("H", "mycorrizal parquet spool 1")
 
 --- The declaration of the destination option `schema_changes`.
 M.CHANGES_OPTION = {
-  type = "string", choices = { "stop", "add", "widen" }, default = "add",
+  type = "string", choices = { "stop", "add", "widen" },
   doc = "what may differ from earlier Parquet files. 'stop' allows nothing, 'add' allows new columns, and 'widen' also "
-    .. "allows wider column types. Any other change stops the workflow",
+    .. "allows wider column types. Any other change stops the workflow (default: widen if `path` is a template, "
+    .. "otherwise add)",
 }
 
 local IS_UNREADABLE <const> = { ECORRUPT = true, EDENIED = true, ETOOBIG = true }
@@ -61,7 +63,7 @@ end
 ---@field private saved table<string, string>
 ---@field private compared table<string, true>
 ---@field private unfinished table<myco.parquet_spool, true>
----@field private groups table<string, { columns: any, declared: table<string, myco.table_schema> }>
+---@field private groups table<string, { columns: any, declared: table<string, myco.table_schema>, is_new: boolean }>
 local Series <const> = {}
 Series.__index = Series
 
@@ -102,17 +104,25 @@ function M.shared_series(options, context, state)
   return shared
 end
 
+-- A saved column set begins with its packed types.
+local function packed_types_of(group) return assert(base64.decode(group.columns:save())) end
+
 local function group_of(self, name)
   if self.groups[name] then return self.groups[name] end
+  local allowed_changes <const> = self.options.schema_changes or self.options.template and "widen" or "add"
   local columns <const> = assert(
-    assert(parquet.load_native_module()).columns(self.options.schema_changes, self.saved[name], self.is_restarted),
+    assert(parquet.load_native_module()).columns(allowed_changes, self.saved[name], self.is_restarted),
     "the Parquet column types in the workflow's stored position are corrupt")
+  local shared_name <const> = not self.saved[name] and name:match "^([^/]*)/"
+  if self.saved[shared_name] then -- Version 0.3.0 gave all directories the same types, on which readers may rely.
+    columns:declare(parquet_types.as_published(packed_types_of(group_of(self, shared_name)), true), false)
+  end
   if self.options.columns then
     local names <const> = {}
     for i, field in ipairs(self.options.columns) do names[i] = parquet_types.pack_column(field) end
     columns:select(parquet_types.pack_file(names))
   end
-  self.groups[name] = { columns = columns, declared = {} }
+  self.groups[name] = { columns = columns, declared = {}, is_new = true }
   return self.groups[name]
 end
 
@@ -282,11 +292,27 @@ function SpoolEncoder:encode(...)
   return buffer and buffer:text(), message, code
 end
 
+-- A query over several directories takes its types from the first one, and may round the values of the others.
+local function warn_of_conflict(series, name)
+  local prefix <const>, first = name:match "^[^/]*/", nil
+  for other in pairs(prefix and merge_tables(series.saved, series.groups) or {}) do
+    if other ~= name and other:match "^[^/]*/" == prefix and (not first or other < first) then first = other end
+  end
+  local column <const> = first
+    and parquet_types.find_conflict(packed_types_of(series.groups[name]), packed_types_of(group_of(series, first)))
+  if not column then return end
+  log_warnings(series, ("the column '%s' has different types for %s and %s, so read these directories separately or "
+    .. "with union_by_name"):format(column, first:match "^/?(.*)", name:match "^/?(.*)"))
+end
+
 --- Returns the bytes that complete the spool. From now on, the series keeps the types of its columns.
 ---@return string
 function SpoolEncoder:finish()
-  local bytes <const>, warnings <const> = group_of(self.series, self.group or "").columns:publish()
+  local group <const> = group_of(self.series, self.group or "")
+  local bytes <const>, warnings <const> = group.columns:publish()
   log_warnings(self.series, warnings)
+  if group.is_new then warn_of_conflict(self.series, self.group or "") end
+  group.is_new = false
   self.series.unfinished[self] = nil
   return bytes
 end

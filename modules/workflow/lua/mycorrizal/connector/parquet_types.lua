@@ -118,14 +118,30 @@ end
 --- Returns the declaration that binds later files to the types of an existing one. It omits structs, because a further
 --- key can be told from a change of type only with the statistics of the earlier values.
 ---@param packed string The file's type, from the Parquet reader.
+---@param is_optional boolean? The types apply only if the values fit them.
 ---@return string
-function M.as_published(packed)
+function M.as_published(packed, is_optional)
   local columns <const> = {}
   for _, type in ipairs(unpack_type(packed, 1).children) do
-    type.flags = type.flags | PUBLISHED_FLAG
+    type.flags = type.flags | (is_optional and 0 or PUBLISHED_FLAG)
     if not has_struct(type) then columns[#columns + 1] = pack_type(type.name, type) end
   end
   return M.pack_file(columns)
+end
+
+--- Returns the name of a column that has different types in two files, apart from the members of structs.
+---@param packed string
+---@param other_packed string
+---@return string?
+function M.find_conflict(packed, other_packed)
+  local others <const> = {}
+  for _, type in ipairs(unpack_type(other_packed, 1).children) do others[type.name] = type end
+  for _, type in ipairs(unpack_type(packed, 1).children) do
+    local other <const> = others[type.name]
+    if other and other.id ~= UNKNOWN_TYPE and type.id ~= UNKNOWN_TYPE and not (has_struct(type) and has_struct(other))
+      and pack_type("", type) ~= pack_type("", other) then return type.name end
+  end
+  return nil
 end
 
 local function portable_type(type)

@@ -9,7 +9,7 @@
 #define WRITE_SIZE_MAX         (32 * 1024) /* Largest single write */
 #define UNSENT_LOW_WATER_BYTES (64 * 1024) /* Unsent bytes below which the handler resumes */
 #define CLOSE_LINGER_MS        1000
-#define STATUS_LINE_START      "HTTP"
+#define STATUS_LINE_START      "HTTP/1.1 "
 /* Bytes per ms. A client that stays below this rate for a whole timeout is disconnected. */
 #define BYTES_PER_MS_MIN 1
 
@@ -51,7 +51,8 @@ static bool append_output(struct http_connection *connection, struct http_output
         http_output_free(output);
         return false;
     }
-    if (!connection->is_response_started) record_sent_bytes(output, connection->probe_count);
+    if (connection->early_bytes) record_sent_bytes(output, connection->early_bytes);
+    connection->early_bytes = 0;
     if (!connection->is_response_started || output->is_last) connection->probe_count = 0;
     connection->allows_comment = output->allows_comment;
     *connection->output_tail = output;
@@ -358,15 +359,20 @@ void http_connection_probe(struct http_connection *connection)
 {
     struct http_exchange *exchange = connection->exchange;
     if (!exchange || connection->output_head || !http_socket_is_flushed(connection->socket)) return;
-    /* A TCP proxy needs several writes: it must fail to forward one before it rejects the next. */
-    if (connection->probe_count == strlen(STATUS_LINE_START)) return;
+    bool has_early_byte = !connection->is_response_started && atomic_load(&exchange->is_watched) &&
+                          connection->early_bytes < strlen(STATUS_LINE_START);
+    if (!has_early_byte && !connection->allows_comment) return;
+    /* The interval doubles, so the few early bytes last for half a minute. The first ones are close
+     * together, because a TCP proxy must fail to forward one write before it rejects the next. */
+    size_t count = connection->probe_count++;
+    if (count & (count - 1)) return;
     struct myco_buf bytes = {0};
-    if (connection->allows_comment)
+    if (has_early_byte)
+        myco_buf_bytes(&bytes, &STATUS_LINE_START[connection->early_bytes], 1);
+    else
         http_write_chunk(&bytes, &exchange->head, myco_bytes(":\n", 2));
-    else if (!connection->is_response_started && atomic_load(&exchange->is_watched))
-        myco_buf_bytes(&bytes, &STATUS_LINE_START[connection->probe_count], 1);
-    if (bytes.size && !bytes.failed) {
-        connection->probe_count++;
+    if (!bytes.failed) {
+        connection->early_bytes += has_early_byte;
         http_socket_write(connection->socket, myco_buf_as_slice(&bytes));
     }
     myco_buf_free(&bytes);

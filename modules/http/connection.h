@@ -33,7 +33,8 @@ struct http_connection {
     bool is_response_queued;  /* The last output of the response is queued */
     bool is_handler_done;     /* The handler has sent its last output */
     bool allows_comment;      /* As in the latest output */
-    size_t probe_count;       /* Writes of http_connection_probe() before or during the response */
+    size_t probe_count;       /* Calls of http_connection_probe() that could have written */
+    size_t early_bytes;       /* Bytes of the status line that those calls have written */
     struct http_frame_parser frame_parser;
     struct http_output *unsent_pongs; /* A queued output to which more pongs can be added */
     bool has_recent_input;            /* Input arrived since the last timer expiry */

@@ -17,6 +17,38 @@ tls = ssl.create_default_context(cafile=sys.argv[2]).wrap_socket(plain, server_h
 tls.sendall(sys.argv[3].encode())
 tls.close()
 ]]
+-- Sends close_notify after the request, and prints the rest of the connection. Sockets of `ssl` cannot read after that.
+local HALF_CLOSING_TLS_CLIENT <const> = [[
+import contextlib, socket, ssl, sys
+plain = socket.create_connection(("127.0.0.1", int(sys.argv[1])), timeout=10)
+incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+tls = ssl.create_default_context(cafile=sys.argv[2]).wrap_bio(incoming, outgoing, server_hostname="localhost")
+def complete(operation):
+    while True:
+        with contextlib.suppress(ssl.SSLWantReadError):
+            return operation()
+        plain.sendall(outgoing.read())
+        data = plain.recv(65536)
+        incoming.write(data) if data else incoming.write_eof()
+complete(tls.do_handshake)
+tls.write(sys.argv[3].encode())
+with contextlib.suppress(ssl.SSLWantReadError):
+    tls.unwrap()
+with contextlib.suppress(ssl.SSLZeroReturnError, ssl.SSLEOFError):
+    while data := complete(tls.read):
+        sys.stdout.buffer.write(data)
+]]
+
+local function serve_tls(folder)
+  certificates.make(folder, "localhost")
+  return assert(http.serve {
+    listen = "127.0.0.1:0", certificate = folder .. "/localhost/node.pem", key = folder .. "/localhost/node.key",
+  })
+end
+
+local function run_tls_client(program, server, folder, request)
+  return helper.run_program { "python3", "-c", program, server.address:match "%d+$", folder .. "/ca.pem", request }
+end
 
 local function wait_until(what, is_done) return helper.wait_until(what, 5, is_done) end
 
@@ -95,6 +127,26 @@ describe("a client that leaves", function()
     end
   end
 
+  for _, case in ipairs {
+    { "a deferred response", "closed its sending side", "^HTTP" },
+    { "a deferred response", "filled the input buffer", "^HTTP", more = REQUEST:rep(1200) },
+    { "an event stream", "closed its sending side", ("\n:\n.*"):rep(4) },
+  } do
+    it(("ends %s a while after it has %s"):format(case[1], case[2]), function()
+      local has_left, received = false, ""
+      server:route("GET", "/wait", function(request)
+        return HANDLERS[case[1]](request, function() has_left = true end)
+      end)
+      local connection <const> = assert(socket.connect(server.address))
+      connection:write(REQUEST .. (case.more or ""))
+      if not case.more then assert(connection.handle:shutdown()) end
+      repeat received = received .. assert(connection:read()) until received:find(case[3])
+      connection:close() -- Nothing is unread, so this sends no reset.
+      wait_until("the notification", function() return has_left end)
+      assert_slots_are_free()
+    end)
+  end
+
   it("frees the connection of an event stream whose handler does not ask to be notified", function()
     local is_over
     server:route("GET", "/wait", function()
@@ -113,14 +165,11 @@ describe("a client that leaves", function()
   it("is noticed over TLS", function()
     local folder <const>, has_left = helper.new_folder(), false
     finally(function() helper.remove(folder) end)
-    certificates.make(folder, "localhost")
-    local secure <close> = assert(http.serve {
-      listen = "127.0.0.1:0", certificate = folder .. "/localhost/node.pem", key = folder .. "/localhost/node.key",
-    })
+    local secure <close> = serve_tls(folder)
     secure:route("GET", "/wait", function(request)
       return HANDLERS["a deferred response"](request, function() has_left = true end)
     end)
-    helper.run_program { "python3", "-c", TLS_CLIENT, secure.address:match "%d+$", folder .. "/ca.pem", REQUEST }
+    run_tls_client(TLS_CLIENT, secure, folder, REQUEST)
     wait_until("the notification", function() return has_left end)
   end)
 
@@ -188,6 +237,34 @@ describe("a client that has closed only its sending side", function()
     it("gets the responses of " .. kind, function()
       local connection <close> = half_close(REQUEST:rep(2), handler)
       assert.matches("^" .. ("HTTP/1%.1 200 OK\r\n.-\r\n\r\nlate"):rep(2) .. "$", raw.read_all(connection))
+      assert.is_false(has_left)
+    end)
+  end
+
+  for request, rest in pairs {
+    ["GET /wait HTTP/1.0\r\n\r\n"] = "late$",
+    ["HEAD /wait HTTP/1.0\r\n\r\n"] = "$",
+    ["HEAD /wait HTTP/1.1\r\nHost: x\r\n\r\n" .. REQUEST] = "HTTP/1%.1 200 OK\r\n.-\r\n\r\nlate$",
+  } do
+    it(("gets an intact status line for %s, also over TLS"):format(request:match "[^\r]*"), function()
+      local function respond_late(waiting)
+        waiting.left = on_left
+        task.sleep(DELAY)
+        return { body = "late" }
+      end
+      local expected <const> = "^HTTP/1%.1 200 OK\r\n.-\r\n\r\n()"
+      local function check(response) assert.matches("^" .. rest, response:sub(assert(response:match(expected)))) end
+      local connection <close> = half_close(request, respond_late)
+      local first <const> = connection:read()
+      assert.matches("^HT?T?$", first)
+      check(first .. raw.read_all(connection))
+      local folder <const> = helper.new_folder()
+      finally(function() helper.remove(folder) end)
+      local secure <close> = serve_tls(folder)
+      secure:route("GET", "/wait", respond_late)
+      local ran <const> = run_tls_client(HALF_CLOSING_TLS_CLIENT, secure, folder, request)
+      assert.equal("", ran.err)
+      check(ran.out)
       assert.is_false(has_left)
     end)
   end

@@ -84,6 +84,22 @@ describe("an application after workflow finish", function()
     assert.equal("7|8", to:ask "insert into c default values returning id, nextval('crm.tickets')":match "[^\n]*")
   end)
 
+  it("finds the enum types of a mapped schema, and is told if a name would refer to another type", function()
+    local from <const> = server:database "with_enums"
+    from:ask [[alter database with_enums set search_path = app, kinds; create schema app; create schema kinds;
+      create schema hidden; create type app.st as enum ('new'); create type kinds.size as enum ('S');
+      create type hidden.st as enum ('on');
+      create table app.a (id int primary key, s app.st, z kinds.size[], h hidden.st)]]
+    to:ask "create type size as (width int); create schema app; create table app.a (stale int)"
+    local sync <close> = finish.new([[{ "postgres-changes", url = %q, tables = "app.*" }, ]] .. TO_POSTGRES,
+      from.url, to.url, 'tables = { ["app.*"] = "crm.*" }')
+    sync:run(0, "run", "--once")
+    assert.same({ "search_path kinds" }, sync:finish(0).note)
+    assert.same({}, sync:finish(0).statement)
+    assert.equal('"$user", public, crm, app, kinds', to:ask "show search_path")
+    assert.equal("new", to:ask "insert into a values (1, 'new'::st) returning s":match "[^\n]*")
+  end)
+
   it("finds its tables where a pattern has mapped them, also later ones and after a new copy", function()
     local sync <close>, from <const> = copy_blog(POSTS .. [[; create table tags (id int primary key, post int,
       foreign key (post) references posts (id) on delete cascade); insert into tags values (1, 1)]],

@@ -1,5 +1,6 @@
--- Plans the search_path of a PostgreSQL destination for `mycorrizal workflow finish`, so that a table which is found
--- without its schema in the source is also found here. Schemas are only appended, so no name changes its meaning.
+-- Plans the search_path of a PostgreSQL destination for `mycorrizal workflow finish`, so that a table or an enum
+-- type which is found without its schema in the source is also found here. Schemas are only appended, so no name
+-- changes its meaning.
 
 local json <const> = require "mycorrizal.json"
 local sql_syntax <const> = require "mycorrizal.connector.sql_syntax"
@@ -21,22 +22,39 @@ local ROLES_SQL <const> = SETTINGS_SQL .. [[
 select distinct on (rolname) rolname, path from settings join pg_roles r on r.oid = setrole
 where rolcanlogin and has_database_privilege(r.oid, current_database(), 'connect') order by rolname, setdatabase desc]]
 local SAME_NAME_SQL <const> = [[
-select nspname, relname from pg_class join pg_namespace n on n.oid = relnamespace
-where relkind in ('r', 'p', 'v', 'm', 'f') and nspname in (select json_array_elements_text(%s))
-  and relname in (select json_array_elements_text(%s)) order by 1, 2 limit 1]]
+with objects(schema, kind, name) as (
+  select relnamespace, 'table', relname from pg_class
+    where relkind in ('r', 'p', 'v', 'm', 'f') and relname in (select json_array_elements_text(%s))
+  union all select typnamespace, 'type', typname from pg_type where typname in (select json_array_elements_text(%s)))
+select nspname, kind, name from objects join pg_namespace n on n.oid = schema
+where nspname in (select json_array_elements_text(%s)) order by 1, 2, 3 limit 1]]
+local ENUMS_SQL <const> = [[
+select distinct nspname, typname from pg_attribute join pg_type t on atttypid in (t.oid, typarray)
+  join pg_namespace n on n.oid = typnamespace
+where typtype = 'e' and attrelid in (select json_array_elements_text(%s)::regclass)]]
+local IS_TYPE_VISIBLE_SQL <const> = [[
+select 1 from pg_type t join pg_namespace n on n.oid = typnamespace
+where nspname = %s and typname = %s and pg_type_is_visible(t.oid)]]
 
--- Returns the destination's schemas that have such tables, in the order in which the source searches them.
+-- Returns the destination's schemas that have such tables, in the order in which the source searches them. An enum type
+-- keeps its schema when its tables are mapped to another. Such a schema is last, so that it hides no table.
 local function list_wanted(plan)
-  local wanted <const>, by_name <const> = {}, {}
-  for _, pair in ipairs(plan.pairs) do
-    local name <const>, rank <const> = pair.target.schema, pair.source.search_rank
-    if rank then
-      if not by_name[name] then
-        by_name[name] = { name = name, rank = rank, tables = {} }
-        wanted[#wanted + 1] = by_name[name]
-      end
-      table.insert(by_name[name].tables, pair.target.name)
+  local wanted <const>, by_name <const>, table_ids <const> = {}, {}, {}
+  local function want(name, rank)
+    if not by_name[name] then
+      by_name[name] = { name = name, rank = rank, tables = {}, types = {} }
+      wanted[#wanted + 1] = by_name[name]
     end
+    return by_name[name]
+  end
+  for i, pair in ipairs(plan.pairs) do
+    local rank <const> = pair.source.search_rank
+    if rank then table.insert(want(pair.target.schema, rank).tables, pair.target.name) end
+    table_ids[i] = pair.target.id
+  end
+  for _, row in ipairs(plan.is_same_engine and plan.destination:query(ENUMS_SQL, json.encode(table_ids)) or {}) do
+    local is_visible <const> = plan.source:query(IS_TYPE_VISIBLE_SQL, row[1], row[2])[1]
+    if is_visible then table.insert(want(row[1], math.huge).types, row[2]) end
   end
   table.sort(wanted, function(a, b) return a.rank < b.rank or a.rank == b.rank and a.name < b.name end)
   return wanted
@@ -62,14 +80,15 @@ local function choose_schemas(plan)
   local path <const> = json.decode(db:query("select to_json(current_schemas(false))")[1][1])
   for _, schema in ipairs(wanted) do
     local function find_same_name(schemas)
-      return schemas[1] and db:query(SAME_NAME_SQL, json.encode(schemas), json.encode(schema.tables))[1]
+      return schemas[1]
+        and db:query(SAME_NAME_SQL, json.encode(schema.tables), json.encode(schema.types), json.encode(schemas))[1]
     end
     local earlier <const>, claimants <const> = list_rivals(schema, path, wanted)
     local claimed <const> = find_same_name(claimants)
     local other <const> = claimed or find_same_name(earlier)
     if other then
-      plan:note(nil, "search_path", schema.name, ("the schema %s also has a table %s, so the application needs a role "
-        .. "whose search_path starts with %s"):format(other[1], other[2], db:quote_name(schema.name)))
+      plan:note(nil, "search_path", schema.name, ("the schema %s also has a %s %s, so the application needs a role "
+        .. "whose search_path starts with %s"):format(other[1], other[2], other[3], db:quote_name(schema.name)))
     end
     if not claimed then chosen[#chosen + 1] = schema.name end
   end

@@ -101,6 +101,7 @@ describe("a source of files", function()
       logs:age "a.csv"
       local reader <const> = logs:reader("*.csv", { mode = mode, min_age = 0 }):open({ once = true }):to_end()
       finally(function() reader:close() end)
+      assert.equal(1, select(2, table.concat(reader.said):gsub("a.csv: the header has no rows", "")))
       assert.equal(0, reader.side.lag(reader.handle))
       reader:close()
       logs:run "rm a.csv"

@@ -60,6 +60,13 @@ describe("the workbook reader", function()
     assert.equal('{"column_1":"Ada","column_2":1}\n', (read "one-row"))
   end)
 
+  it("reads a single row of numbers as a record, and reports that it has taken one of text for the header", function()
+    assert.equal('{"column_1":1,"column_2":2,"column_3":3}\n', (read "only-numbers"))
+    local logged
+    assert.same({ "" }, { read("only-names", { log = function(_, text) logged = text end }) })
+    assert.matches("no rows below it.*header = false", logged)
+  end)
+
   it("recognises the header that pandas writes for unnamed columns", function()
     assert.equal('{"column_1":0,"0":5,"1":6}\n{"column_1":1,"0":7,"1":8}\n', (read "pandas"))
     assert.matches('^{"column_1":0,"column_2":1,"column_3":2}', (read "counting"))

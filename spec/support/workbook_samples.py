@@ -69,6 +69,8 @@ for name, rows in {
     "days": [["land", dt.date(2024, 1, 1), dt.date(2024, 1, 2)], ["FR", 5, 6]],
     "pandas": [[None, 0, 1], [0, 5, 6], [1, 7, 8]],
     "counting": [[0, 1, 2], [3, 4, 5]],
+    "only-numbers": [[1, 2, 3]],
+    "only-names": [["id", "name"]],
     "one-row": [["Ada", 1]],
     "headless": [["Ada", 1], ["Bo", 2]],
     "years": [["Sales"], ["land", 2024, 2025], ["FR", 5, 6]],

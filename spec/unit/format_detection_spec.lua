@@ -193,6 +193,29 @@ describe("format detection", function()
     end
   end)
 
+  it("reads a single row as a record if it has a number or a date that is not a column name", function()
+    for _, text in ipairs {
+      "1,2,3", "1,2,3\n", "1;2,5\r\n\r\n", "7\n", "Ada,1.5\n", "2024-05-01,Ada\n", '"1","2"\n', ",0\n", "2020,2021\n",
+    } do
+      assert.equal(1, #read("a.csv", text), text)
+    end
+    assert.equal("1", read("a.csv", "1,2,3\n,,\n")[1].column_1)
+  end)
+
+  it("reports that it has taken the single row of a complete file for the header", function()
+    local function log_of(text, options, is_complete)
+      local logged
+      assert.is_nil(form.detect("a.csv", function(_, offset) return text:sub(offset + 1) end, options, nil, is_complete,
+        true, function(_, line) logged = line end))
+      return logged
+    end
+    for _, text in ipairs { "id,name\n", "id", "land,2024,2025\n", "question,1,2,3\n", ",0,1\n", "A B,,\na,b,c\n" } do
+      assert.matches("^a.csv: .*no rows below it.*header = false", log_of(text, {}, true))
+    end
+    assert.is_nil(log_of("id,name\n", {}, false))
+    assert.is_nil(log_of("1,2,3\n", { header = true }, true))
+  end)
+
   it("takes the header from the specified row", function()
     assert.same({ { ["1"] = "x", ["2"] = "y" } }, (read("a", "a,b,c\n\n1;2\nx;y\n", { header = 3 })))
     assert.equal(3, #read("a.csv", "Title,,\na,b,c\n1,2,3\n", { header = false }))

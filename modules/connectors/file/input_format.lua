@@ -11,6 +11,8 @@ local M <const> = {}
 local FIRST_LINES_SEARCH_BYTES <const> = 1 << 20 -- the number of bytes that are searched for the first lines
 local DETECTION_SAMPLE_LINES <const> = 3
 
+local was_complete <const> = setmetatable({}, { __mode = "k" }) -- By tail. A file without records is examined often.
+
 -- Returns whether the lines after the first are JSON objects, which indicates JSON Lines with a broken first line.
 local function has_broken_first_line(tail)
   local head_bytes <const>, object_lines = tail:read_bytes(FIRST_LINES_SEARCH_BYTES, 0) or "", 0
@@ -63,17 +65,19 @@ end
 ---@param format_options table
 ---@param is_last boolean
 ---@param waits_for_newline boolean
+---@param log fun(level: string, text: string)
 ---@return myco.record.found?
 ---@return string? message
 ---@return string? code
-function M.detect(tail, format_options, is_last, waits_for_newline)
+function M.detect(tail, format_options, is_last, waits_for_newline, log)
   local function read_bytes(size, offset)
     local bytes <const>, message, code = tail:read_bytes(size, offset)
     local is_cut <const> = bytes and tail.is_compressed and tail:is_damaged() -- Half a value is misleading evidence.
     return is_cut and bytes:match "^.*\n" or bytes, message, code
   end
-  local detection <const>, message, code =
-    format_detection.detect(tail.path, read_bytes, format_options, nil, is_last, waits_for_newline)
+  local detection <const>, message, code = format_detection.detect(tail.path, read_bytes, format_options, nil, is_last,
+    waits_for_newline, not was_complete[tail] and log or nil)
+  was_complete[tail] = is_last
   local former <const> = tail.former
   if tail.kind == "parquet" or tail.kind == "xlsx" and detection then
     if detection then detection.says = tail.kind end

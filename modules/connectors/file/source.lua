@@ -173,7 +173,7 @@ end
 local function detect_format(self, tail, is_file_complete)
   if tail.found and not input_format.is_format_provisional(tail) then return tail.found end
   local detection, message, code =
-    input_format.detect(tail, format_options_of(self, tail), is_file_complete, self.context.once)
+    input_format.detect(tail, format_options_of(self, tail), is_file_complete, self.context.once, self.context.log)
   if not detection then return nil, message, code end
   if not self.previous_format or self.previous_format.says ~= detection.says then
     self.context.log("info", ("%s: %s"):format(tail.path, detection.says))

@@ -120,7 +120,7 @@ local function detect_format(self)
   if not remember_error(self.content:seek(0)) then return nil, read_error, read_code end
   local format_options <const> = self.content:is_xlsx_or_parquet() and WORKBOOK_FORMAT or self.format_options
   local detected, message, code =
-    format_detection.detect(self.object.key, read_range, format_options, nil, true, true)
+    format_detection.detect(self.object.key, read_range, format_options, nil, true, true, self.context.log)
   if read_error then return nil, read_error, read_code end
   if not detected then return nil, message, code end
   if self.content:is_xlsx_or_parquet() then detected.says = self.content:parquet_reader() and "parquet" or "xlsx" end

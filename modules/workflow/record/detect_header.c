@@ -93,7 +93,7 @@ static bool is_index_header(struct header_search *search, uint32_t index)
             parse_small_number(text + row->fields[0].offset, row->fields[0].size) != 0)
             return false;
     }
-    return true;
+    return !needs_zero;
 }
 
 /* Parses a field as a year from 1900 to 2099, which may be a column heading. Otherwise 0. */
@@ -135,18 +135,28 @@ static bool is_spreadsheet_data_row(struct header_search *search, uint32_t index
     return year_count == 1;
 }
 
-/* Returns whether a row is data: it has a number or date in a column where most later rows do. */
+static bool is_last_filled_row(const struct table_sample *sample, uint32_t index)
+{
+    for (uint32_t i = index + 1; i < sample->row_count; i++)
+        if (sample->rows[i].filled_count) return false;
+    return true;
+}
+
+/* Returns whether a row is data: it has a number or date in a column where most later rows do.
+ * Without later rows, any number or date suffices, except a numeric name beside other names. */
 bool rec_sample_is_data_row(struct header_search *search, uint32_t index)
 {
     const uint8_t *text = search->text.data;
     uint32_t columns = search->sample->rows[index].field_count, seen;
     if (is_index_header(search, index)) return false;
     if (search->table->is_sheet) return is_spreadsheet_data_row(search, index);
+    bool is_last = is_last_filled_row(search->sample, index);
     for (uint32_t i = 0; i < columns; i++) {
         const struct rec_csv_row *row = rec_sample_read_row(search, index);
         if (!rec_is_number_or_date(text + row->fields[i].offset, row->fields[i].size)) continue;
-        if (is_numeric_name(row, text, i)) continue;
-        if (count_numbers_and_dates(search, index, i, &seen) * 2 > seen) return true;
+        if (is_numeric_name(row, text, i) && (!is_last || has_non_numeric_field(row, text)))
+            continue;
+        if (is_last || count_numbers_and_dates(search, index, i, &seen) * 2 > seen) return true;
     }
     return false;
 }

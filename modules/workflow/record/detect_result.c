@@ -153,7 +153,12 @@ static int build_result(struct rec_sniffer *sniffer, struct myco_err *err)
 {
     struct rec_detected_format *detection = &sniffer->detected_format;
     if (sniffer->error_code < 0 || !sniffer->format) return sniffer->error_code;
-    if (sniffer->parser && !sniffer->row_count) return 0; /* Only a header: no result yet. */
+    if (sniffer->parser && !sniffer->row_count) { /* Only a header: no result yet. */
+        if (sniffer->table.header_mode == REC_HEADER_DETECT && sniffer->table.header_line)
+            describe(detection,
+                "the header has no rows below it. If it is a record, set header = false");
+        return 0;
+    }
     /* Parsing more rows may have changed the encoding that was guessed from the first bytes. */
     if (sniffer->parser) sniffer->encoding = sniffer->batch.encoding;
     detection->format = sniffer->format;

@@ -89,12 +89,12 @@ static int sniffer_result(lua_State *L)
     struct myco_err err = {0};
     if (rec_sniffer_result(check_sniffer(L), &detection, &err) < 0) return myco__push_err(L, &err);
     lua_newtable(L);
+    if (detection.description[0]) record_set_string(L, "says", detection.description);
     if (!detection.format) return 1;
     record_set_string(L, "format", detection.format);
     record_set_string(L, "encoding", detection.encoding_name);
     record_set_string(L, "dates", detection.date_order);
     record_set_string(L, "decimal", detection.decimal);
-    record_set_string(L, "says", detection.description);
     record_set_integer(L, "begin", (lua_Integer)detection.start_offset);
     record_set_integer(L, "lines", (lua_Integer)detection.lines);
     push_options(L, detection.options);

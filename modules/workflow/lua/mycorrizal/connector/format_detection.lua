@@ -157,10 +157,11 @@ end
 ---@param _ any ignored; earlier releases took the format of the previous file
 ---@param is_complete boolean no more data is expected in the file
 ---@param waits_for_newline boolean wait until the last line has its newline
+---@param log fun(level: string, text: string)? reports a complete file whose only row may not be a header
 ---@return myco.record.found? detected nil without a message if the file is still too short
 ---@return string? message
 ---@return string? code
-function M.detect(name, read, format_options, _, is_complete, waits_for_newline)
+function M.detect(name, read, format_options, _, is_complete, waits_for_newline, log)
   local detector, message, code = record.sniff { name = name, options = format_options }
   if not detector then return nil, message, code end
   local offset, needs_more_bytes, requires_csv = 0, true, false
@@ -192,6 +193,9 @@ function M.detect(name, read, format_options, _, is_complete, waits_for_newline)
   if requires_csv and detection.format ~= "csv" then return nil end
   if not detection.format and is_complete and type(format_options.header) == "number" then
     return check_header_row(name, read, format_options.header)
+  end
+  if log and is_complete and not detection.format and detection.says then
+    log("info", ("%s: %s"):format(name, detection.says))
   end
   return detection.format and detection
 end

@@ -121,6 +121,7 @@ local function detect_format(self)
       detection, message, code = detector:found()
       if not detection then return nil, ("cannot detect the format of %s: %s"):format(self.name, message), code end
       if detection.format then return detection end
+      if self.is_done and detection.says then self.log("info", ("%s: %s"):format(self.name, detection.says)) end
     elseif exceeds_record_max(self, #self.head) then
       return too_long_error(self)
     end

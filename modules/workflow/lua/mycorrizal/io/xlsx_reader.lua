@@ -266,6 +266,8 @@ local function find_column_names(self)
       self.rows = {}
       return set_failure(self, ("the rows above the header in row %d may be another table: set header = %d to skip "
         .. "them, or move each table to its own sheet"):format(head[header_index].number, head[header_index].number))
+    elseif header_index == #head and not settings.header then
+      log(self, "info", "the header has no rows below it. If it is a record, set header = false")
     elseif header_index and header_index > 1 then
       log(self, "info", "the header is in row %d, and the rows above it are skipped. To choose another row, set "
         .. "`header`", head[header_index].number)

@@ -276,8 +276,9 @@ local groups <const> = {
     tests = "spec/connectors/table_errors_spec.lua",
   },
   {
-    name = "replicas", minutes = 3, about = "Replicas behind random steps, compared with the same query on the source",
-    covers = "modules/connectors/postgres modules/transforms/ modules/workflow/ spec/support/random_replica.lua",
+    name = "replicas", minutes = 4, about = "Replicas behind random steps, compared with the same query on the source",
+    covers = "modules/connectors/postgres modules/transforms/ modules/workflow/ spec/support/random_replica.lua "
+      .. "spec/support/replica_cases.lua",
     tests = "spec/connectors/transformed_replica_spec.lua spec/connectors/change_steps_spec.lua",
   },
   {

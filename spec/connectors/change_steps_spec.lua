@@ -61,6 +61,8 @@ describe("a step before a replica", function()
   end)
 
   describe("whose key omits a part of the source's key", function()
+    local DROP_VERSION <const> = '{ "drop", fields = { "version" } }'
+
     local function run_versions(steps, key)
       return workflow.run(folder, ([[{ "sqlite-changes", path = "shop.db", tables = { "t" }, triggers = true }, %s,
         { "sqlite", path = "copy.db", table = "t", key = %s, create = true }]]):format(steps, key))
@@ -77,18 +79,19 @@ describe("a step before a replica", function()
     end
 
     it("stops instead of deleting another row, and continues with the remedy", function()
-      local result <const> = add_version('{ "filter", where = "is_current == 1" }', '"id"')
+      local result <const> = add_version('{ "filter", where = "is_current == 1" }, ' .. DROP_VERSION, '"id"')
       assert.equal("1\n", ask "select count(*) from t")
       assert.matches("could delete another row, because the destination's key lacks version", result.err)
-      assert.equal(0, run_versions([[{ "filter", where = "_op != 'delete' and is_current == 1" }]], '"id"').status)
-      assert.equal("7|2\n", ask "select id, version from t")
+      local remedy <const> = [[{ "filter", where = "_op != 'delete' and is_current == 1" }, ]] .. DROP_VERSION
+      assert.equal(0, run_versions(remedy, '"id"').status)
+      assert.equal("7|1\n", ask "select id, is_current from t")
     end)
 
-    it("also stops if that is the primary key of an existing table", function()
+    it("keeps the other row if the table has that part in a column", function()
       ask "create table t (id int primary key, version int, is_current int)"
       local result <const> = add_version('{ "filter", where = "is_current == 1" }', "nil")
-      assert.equal("1\n", ask "select count(*) from t")
-      assert.matches("could delete another row, because the destination's key lacks version", result.err)
+      assert.equal(0, result.status, result.err)
+      assert.equal("7|2\n", ask "select id, version from t")
     end)
 
     for steps, key in pairs {
@@ -142,6 +145,12 @@ describe("a step before a replica", function()
     assert.equal(0, result.status)
     assert.equal(1, select(2, result.err:gsub("function: the step drops a delete", "")), result.err)
     assert.matches("function: the step drops an update", result.err)
+  end)
+
+  it("warns when a function sends the changes of one table to different tables", function()
+    local result <const> = run('function(row) row._table = row.status == "paid" and "u" or "t" end', LEAVE .. DELETE,
+      '{ "sqlite", path = "copy.db", key = "id", create = true }')
+    assert.matches("chooses `_table` by a column", result.err)
   end)
 
   it("drops deletes silently if a function means to", function()

@@ -6,6 +6,7 @@ local helper <const> = require "spec.support.helper"
 local mysql <const> = require "spec.support.mysql"
 local postgres <const> = require "spec.support.postgres"
 local random_replica <const> = require "spec.support.random_replica"
+local replica_cases <const> = require "spec.support.replica_cases"
 local retry_failed_records <const> = require "mycorrizal.workflow.failures.retry_failed_records"
 local state_store <const> = require "mycorrizal.workflow.engine.state_store"
 local workflow <const> = require "spec.support.workflow_once"
@@ -45,11 +46,11 @@ describe("a replica behind steps", function()
   local function verify(...) return helper.run { "workflow", "verify", to.folder .. "/flow.lua", ... } end
 
   -- Returns a workflow's branches, each with its own steps and its own table in one of the databases.
-  local function new_branches(engine, has_key)
+  local function new_branches(engine, has_key, seed)
     local branches <const> = {}
     for i = 1, BRANCHES do
       local name <const>, target <const>, can_fail <const> = "replica" .. i, ENGINES[i % 3 + 1], i % 2 == 0
-      local query <const> = random_replica.query(engine, can_fail)
+      local query <const> = random_replica.query(engine, can_fail, i + seed + #engine)
       to[target]:ask(random_replica.create_replica(query, name, has_key))
       branches[i] = {
         query = query, name = name, target = target, can_fail = can_fail,
@@ -85,7 +86,8 @@ describe("a replica behind steps", function()
     local ids <const>, steps <const> = {}, { source_step(engine) }
     from[engine]:ask(has_key and random_replica.TABLE or (random_replica.TABLE:gsub(" primary key", "")))
     if engine == "postgres" and not has_key then from.postgres:ask "alter table items replica identity full" end
-    local branches <const> = new_branches(engine, has_key)
+    local branches <const> = new_branches(engine, has_key, seed)
+    helper.write(to.folder .. "/labels.csv", random_replica.LABELS)
     for i, branch in ipairs(branches) do steps[i + 1] = branch.steps end
     local function definition(fault) return (table.concat(steps, ",\n"):gsub(random_replica.FAULT, fault)) end
     for round = 1, ROUNDS do
@@ -117,6 +119,55 @@ describe("a replica behind steps", function()
       run_seed(engine, seed, false)
     end)
   end
+
+  for number, case in ipairs(replica_cases) do
+    local engine <const>, target <const> = case.source or ENGINES[number % 2 + 1], ENGINES[number % 3 + 1]
+    it(("%s, from %s to %s"):format(case.name, engine, target), function()
+      from[engine]:ask(replica_cases.SOURCE)
+      if case.table then to[target]:ask(("create table replica (%s)"):format(case.table)) end
+      local steps <const> = ("%s, %s, { %q, table = 'replica', %s, %s }"):format(
+        source_step(engine, case.tables), case.steps or "{ 'trim' }", target, address(to, target), case.options or "")
+      workflow.succeed(to.folder, steps)
+      if case.prepare then to[target]:ask(case.prepare) end
+      local actual_sql <const> = case.actual or case.query:gsub(" from .*", " from replica order by 1")
+      local before <const> = to[target]:ask(actual_sql)
+      from[engine]:ask(case.changes)
+      local result <const> = workflow.run(to.folder, steps)
+      assert.equal(case.stops and 1 or 0, result.status, result.err)
+      assert.matches(case.stops or case.warns or "", result.err)
+      local expected <const> = case.stops and before or case.rows or from[engine]:ask(case.query)
+      assert.equal(expected:gsub("\t", "|"), (to[target]:ask(actual_sql):gsub("\t", "|")))
+    end)
+  end
+
+  it("deletes the rows that leave a branch, unless another branch writes to the same table", function()
+    from.postgres:ask(replica_cases.SOURCE)
+    local steps <const> = source_step("postgres", "'items', 'more'") .. [[,
+      { "filter", name = "a", where = "_table == 'public.items' and status == 'open'" },
+      { "filter", name = "b", after = "source", where = "_table == 'public.more' or n == 9" },
+      { "sqlite", after = { "a", "b" }, path = "copy.db", create = true }]]
+    workflow.succeed(to.folder, (steps:gsub(" or n == 9", "")))
+    from.postgres:ask "update items set status = 'paid' where id = 1"
+    workflow.succeed(to.folder, (steps:gsub(" or n == 9", "")))
+    assert.equal("3", to.sqlite:ask "select id from items")
+    from.postgres:ask "update items set n = 9 where id = 2"
+    workflow.run(to.folder, steps)
+    from.postgres:ask "update items set mail = 'new' where id = 2"
+    assert.matches("several tables or branches", workflow.run(to.folder, steps).err)
+    assert.equal("2\n3", to.sqlite:ask "select id from items order by 1")
+  end)
+
+  it("is different if it has a value for a field that no row has any longer", function()
+    from.postgres:ask [[create table items (id int primary key, doc text); insert into items values (1, '{"y":2}')]]
+    local steps <const> = source_step "postgres" .. [[, { "parse", field = "doc", as = "json" },
+      { "sqlite", path = "copy.db", key = "id", create = true }]]
+    workflow.succeed(to.folder, steps)
+    from.postgres:ask [[update items set doc = '{"x":5}']]
+    workflow.succeed(to.folder, steps)
+    assert.equal("public.items: equal (1 row)\n", verify().out)
+    to.sqlite:ask "update items set y = 2"
+    assert.matches("different: 1 changed", verify().out)
+  end)
 
   it("does not lose a row to an update of another table or tenant with the same ID", function()
     from.postgres:ask [[create table a (tenant int, id int, v int, primary key (tenant, id));

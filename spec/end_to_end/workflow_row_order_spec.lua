@@ -63,7 +63,7 @@ describe("the retry of a failed record", function()
   local function request(action, index)
     local keys <const> = {}
     for i, record in ipairs(failed()) do keys[#keys + 1] = (index or i) == i and record.key or nil end
-    with_store(function(store) assert(retry_failed_records[action](store, keys)) end)
+    return with_store(function(store) return select(2, assert(retry_failed_records[action](store, keys))) end)
   end
 
   local function start_shop(...)
@@ -80,6 +80,9 @@ describe("the retry of a failed record", function()
     run(SOURCE, BROKEN, REPLICA)
     assert.equal("1|a\n2|a\n3|b", sqlite("copy.db", ROWS))
     assert.equal("failed failed held held", states())
+    local later <const> = run(SOURCE, BROKEN, REPLICA)
+    assert.equal(1, later.status)
+    assert.matches("4 changes have failed or are held back", later.err)
 
     request("request_replay", 3) -- It must not overtake the first one.
     run(SOURCE, REPAIRED, REPLICA)
@@ -87,10 +90,19 @@ describe("the retry of a failed record", function()
     request("request_replay", 1)
     run(SOURCE, REPAIRED, REPLICA)
     assert.equal("1|b\n2|a\n3|b", sqlite("copy.db", ROWS))
-    request("discard", 1)
-    run(SOURCE, REPAIRED, REPLICA)
+    assert.matches("can now differ.*resync", request("discard", 1))
+    assert.equal(0, run(SOURCE, REPAIRED, REPLICA).status)
     assert.equal(sqlite("shop.db", ROWS), sqlite("copy.db", ROWS))
     assert.equal("", states())
+  end)
+
+  it("is requested by pulse doctor", function()
+    start_shop(SOURCE, BROKEN, REPLICA)
+    sqlite("shop.db", "update users set name = 'bad' where id = 1")
+    local process <const> = helper.spawn { helper.build .. "/bin/mycorrizal", "workflow", "run", folder .. "/flow.lua" }
+    local _ <close> = setmetatable({}, { __close = function() process:kill "sigkill" end })
+    local doctor <const> = { helper.build .. "/bin/pulse", "--connect", folder .. "/flow.myco/pulse.sock", "doctor" }
+    helper.wait_until("the finding", 60, function() return helper.run_program(doctor).out:find "flow differs from" end)
   end)
 
   it("is refused after a new copy of the table, whose truncate must not fail", function()
@@ -119,6 +131,34 @@ describe("the retry of a failed record", function()
     run(SOURCE, REPAIRED, REPLICA)
     assert.equal("400000\n400003\n1", sqlite("copy.db", "select length(name) from users order by id"))
     assert.equal("outdated", states())
+  end)
+
+  for name, changes in pairs {
+    ["its previous key"] = '{"_op":"update","id":9,"_old":{"id":1},"name":"bad"}\n{"_op":"update","id":9,"name":"%s"}',
+    ["a column"] = '{"_op":"update","id":1,"name":"bad"}\n{"_op":"update","id":1,"name":"%s","_unchanged":["n"]}',
+  } do
+    it("remains possible after a large change that lacks " .. name, function()
+      local steps <const> = "{ 'file', path = 'in.jsonl' }, %s, " .. REPLICA
+      append('{"_op":"insert","id":1,"name":"a"}\n' .. changes:format(("x"):rep(300000)))
+      run(steps:format(BROKEN))
+      assert.equal("failed held", states())
+      request "request_replay"
+      assert.equal(1, run(steps:format(REPAIRED)).status)
+      assert.equal("bad", sqlite("copy.db", "select name from users"))
+      assert.matches("only the beginning.*resync", failed()[1].reason)
+    end)
+  end
+
+  it("fails again if the destination rejects it, while other rows continue", function()
+    local steps <const> = ("{ 'file', path = 'in.jsonl' }, %s, %s"):format(BROKEN, REPLICA)
+    append '{"_op":"insert","id":1,"name":"a","n":1}\n{"_op":"insert","id":9,"name":"bad","n":1}'
+    append '{"_op":"update","id":9,"name":"b","_unchanged":["n"]}'
+    run(steps)
+    request("discard", 1)
+    append '{"_op":"update","id":1,"name":"c","n":1}'
+    run(steps)
+    assert.equal("1|c", sqlite("copy.db", ROWS))
+    assert.matches("the row does not exist", failed()[1].reason)
   end)
 
   it("is refused for a change that an earlier release did not track", function()

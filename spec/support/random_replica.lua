@@ -12,6 +12,7 @@ M.TABLE = "create table items (id int primary key, status varchar(10), n int, bo
 ---@class spec.random_replica.query
 ---@field steps string[] Lua source.
 ---@field columns table<string, string> The SQL expression of each field.
+---@field defaults table<string, string> The column default of each field that records can lack.
 ---@field conditions string[]
 ---@field names table<string, string> The current name of each source column.
 ---@field is_built_in boolean `workflow verify` can repeat the steps.
@@ -95,19 +96,48 @@ end
 
 local KINDS <const> = { "filter", "filter", "route", "flag", "length", "lower", "format", "rename", "set", "lua" }
 
+--- The file labels.csv, in which `enrich` looks up the status.
+M.LABELS = "status,label\nopen,yes\n"
+
+-- Steps after which only the open rows have the field $field. $status is the name of the status.
+local JSON_OF_STATUS <const> =
+  [[{ 'compute', fields = { doc = [=[if($status == 'open', '{"$field":"yes"}', '{}')]=] } }]]
+local OMISSIONS <const> = {
+  { JSON_OF_STATUS .. ", { 'parse', field = 'doc', as = 'json' }, { 'drop', fields = { 'doc' } }" },
+  { JSON_OF_STATUS .. [[, { 'parse', field = 'doc', as = 'json', into = 'map' },
+    { 'rename', fields = { ['map.$field'] = '$field' } }, { 'drop', fields = { 'map' } }]] },
+  { [[{ 'compute', fields = { $field = "if($status == 'open', 'yes', '')" } },
+    { 'clean', fields = { '$field' }, empty = 'drop' }]] },
+  { [[{ 'enrich', by = '$status', key = 'status', from = { 'file', path = 'labels.csv' }, fields = { 'label' } },
+    { 'rename', fields = { label = '$field' } }]], is_custom = true },
+  { "function(row) row.$field = row.$status == 'open' and 'yes' or nil end", is_custom = true },
+}
+
+local function omission(query, field, kind)
+  query.defaults[field] = kind.is_custom and pick { "'no'", "null" } or "null"
+  query.is_built_in = query.is_built_in and not kind.is_custom
+  query.columns[field] = ("case when status = 'open' then 'yes' else %s end"):format(query.defaults[field])
+  return (kind[1]:gsub("%$(%l+)", { field = field, status = query.names.status }))
+end
+
 --- Replace this text in a query's steps with 0 to make them fail on some rows, and with 1 to repair them.
 M.FAULT = "FAULT"
 
 --- Returns random steps, and the query that they equal.
 ---@param engine "postgres"|"mysql"|"sqlite"
 ---@param can_fail boolean
+---@param number integer Consecutive numbers select each kind of step that omits a field, and none.
 ---@return spec.random_replica.query
-function M.query(engine, can_fail)
-  local query <const> = { steps = {}, columns = {}, conditions = { "true" }, names = {}, is_built_in = true }
+function M.query(engine, can_fail, number)
+  local query <const> = {
+    steps = {}, columns = {}, defaults = {}, conditions = { "true" }, names = {}, is_built_in = true,
+  }
   for _, column in ipairs { "id", "status", "n", "body" } do
     query.columns[column], query.names[column] = column, column
   end
   for i = 1, math.random(4) do query.steps[i] = GENERATORS[pick(KINDS)](query, "f" .. i, engine) end
+  local kind <const> = OMISSIONS[number % (#OMISSIONS + 1)]
+  query.steps[#query.steps + 1] = kind and omission(query, "flag", kind)
   if can_fail then
     table.insert(query.steps, math.random(#query.steps + 1),
       ("{ 'compute', fields = { ratio = '1 / (n %% 5 + %s)' } }, { 'drop', fields = { 'ratio' } }"):format(M.FAULT))
@@ -126,7 +156,7 @@ function M.selects(query, replica)
   table.sort(fields)
   for i, field in ipairs(fields) do
     expressions[i], fields[i] = query.columns[field], field
-    if field == query.names.status then
+    if field == query.names.status or query.defaults[field] then
       expressions[i], fields[i] = ("coalesce(%s, '-')"):format(expressions[i]), ("coalesce(%s, '-')"):format(field)
     end
   end
@@ -146,6 +176,7 @@ function M.create_replica(query, replica, has_key)
     local is_key <const> = field == query.names.id
     columns[#columns + 1] = field .. ((is_key or field == "n") and " int" or " text")
       .. (is_key and has_key and " primary key" or "")
+      .. (query.defaults[field] and " default " .. query.defaults[field] or "")
   end
   return ("create table %s (%s)"):format(replica, table.concat(columns, ", "))
 end

@@ -28,6 +28,15 @@ local function format_columns(group, is_key, format, separator, index_offset)
   return table.concat(column_sqls, separator or ", ")
 end
 
+-- Appends the assignments for the columns that a group resets.
+local function with_resets(group, assignments, prefix)
+  local list <const> = { assignments ~= "" and assignments or nil }
+  for _, column in ipairs(group.resets or {}) do
+    list[#list + 1] = ("%s%s = default"):format(prefix, session.quote_name(column.name))
+  end
+  return table.concat(list, ", ")
+end
+
 local sql_builders <const> = {}
 
 -- Returns the condition that an inserted row has the key of the existing one, and whether a key column has a prefix.
@@ -57,6 +66,7 @@ function sql_builders.put(group)
     local same_key <const>, has_prefix <const> = same_key_sql(target)
     local assignments = format_columns(group, false, "N = values(N)")
     if has_prefix then assignments = format_columns(group, "writable", "N = values(N)") end
+    assignments = with_resets(group, assignments, "")
     if target.has_other_unique then
       assignments = ("%s = if(%s, %s, 1 / 0)%s"):format(
         column, same_key, column, assignments ~= "" and ", " .. assignments or "")
@@ -190,7 +200,8 @@ local function update_join_sql_fragments(group, columns, assignments)
   return {
     ("update %s t join (select %s from %s where false union all "):format(sql, columns, sql),
     "select ", " union all ", "",
-    (") r on %s set %s"):format(format_columns(group, true, "t.N = r.cP", " and "), assignments),
+    (") r on %s set %s"):format(format_columns(group, true, "t.N = r.cP", " and "),
+      with_resets(group, assignments, "t.")),
   }
 end
 

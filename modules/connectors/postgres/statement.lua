@@ -65,6 +65,9 @@ local function join_assignments(session, group, alias, with_key)
       set_list[#set_list + 1] = ("%s = %s.%s"):format(name, alias, name)
     end
   end
+  for _, column in ipairs(group.resets or {}) do
+    set_list[#set_list + 1] = session:quote_name(column.name) .. " = default"
+  end
   return table.concat(set_list, ", ")
 end
 

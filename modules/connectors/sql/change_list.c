@@ -135,11 +135,13 @@ static int read_changes(lua_State *L)
     return 2;
 }
 
-/* assign(parts): gives each source table from read() the number of its destination table. */
+/* assign(parts, has_whole_rows): gives each source table from read() the number of its destination
+ * table. */
 static int assign_destinations(lua_State *L)
 {
     struct change_list *changes = change_list_check(L, 1);
     luaL_checktype(L, 2, LUA_TTABLE);
+    changes->has_whole_rows = lua_toboolean(L, 3);
     for (uint32_t i = 0; i < changes->table_count; i++) {
         lua_rawgeti(L, 2, (lua_Integer)i + 1);
         changes->tables[i].partition = (uint32_t)luaL_checkinteger(L, -1);

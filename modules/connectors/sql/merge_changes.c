@@ -238,6 +238,14 @@ static bool includes_columns(const struct row_encoder *rows, const uint64_t *col
     return true;
 }
 
+/* Returns whether the current row lacks one of `columns` for another reason than being unchanged. */
+static bool lacks_any_column(const struct row_encoder *rows, const uint64_t *columns)
+{
+    for (uint32_t i = 0; i < rows->bitmap_words; i++)
+        if (columns[i] & ~rows->present_columns[i] & ~rows->unchanged_columns[i]) return true;
+    return false;
+}
+
 static bool has_all_columns(const struct row_encoder *rows)
 {
     for (uint32_t i = 0; i < rows->column_count; i++)
@@ -278,6 +286,11 @@ static void upsert_row(struct merge_state *merge, const struct row_key *key)
     struct row_encoder *rows = merge->rows;
     struct row_entry *entry = find_mergeable_entry(merge, key);
     bool is_partial_row = omits_unchanged(rows);
+    if (entry && rows->changes->has_whole_rows &&
+        lacks_any_column(rows, rows->sets[entry->column_set].columns)) {
+        merge->stage++;
+        entry = NULL;
+    }
     if (!entry || (entry->action == ROWS_DELETE && !is_partial_row && !has_all_columns(rows))) {
         add_entry(merge, is_partial_row ? ROWS_UPDATE : ROWS_UPSERT, rows->present_columns, key);
     } else if (entry->action == ROWS_DELETE && is_partial_row) {

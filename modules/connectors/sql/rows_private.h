@@ -135,6 +135,7 @@ struct change_list {
     struct change *items;
     struct source_table *tables;
     uint32_t count, capacity, table_count, table_capacity;
+    bool has_whole_rows; /* A column that a record lacks may be reset: see omitted_columns.lua. */
 };
 
 enum change_order {

@@ -125,6 +125,17 @@ local function format_columns(group, is_key, format, separator)
   return table.concat(parts, separator or ", ")
 end
 
+-- Appends the assignments for the columns that a group resets.
+local function with_resets(group, assignments)
+  local list <const> = { assignments ~= "" and assignments or nil }
+  for _, column in ipairs(group.resets or {}) do
+    local name <const> = quote_name(column.name)
+    local default <const> = group.what == "put" and "excluded." .. name or column.default or "null"
+    list[#list + 1] = ("%s = (%s)"):format(name, default)
+  end
+  return table.concat(list, ", ")
+end
+
 local sql_builders <const> = {}
 
 function sql_builders.delete(group, name)
@@ -136,7 +147,7 @@ function sql_builders.delete(group, name)
 end
 
 function sql_builders.update(group, name)
-  local assignments = format_columns(group, false, "N = O")
+  local assignments = with_resets(group, format_columns(group, false, "N = O"))
   return ("update %s set %s where %s"):format(
     name, assignments ~= "" and assignments or format_columns(group, true, "N = O"),
     format_columns(group, true, "N = O", " and "))
@@ -145,13 +156,13 @@ end
 -- Changes a row's key. The statement takes two rows as parameters: one with the old key, and one with the new key.
 function sql_builders.move(group, name)
   return ("update %s set %s where %s"):format(
-    name, format_columns(group, nil, "N = C"), format_columns(group, true, "N = O", " and "))
+    name, with_resets(group, format_columns(group, nil, "N = C")), format_columns(group, true, "N = O", " and "))
 end
 
 function sql_builders.put(group, name)
   local keys, conflict_clause = group.part.target.keys, ""
   if #keys > 0 then
-    local quoted_keys, assignments = {}, format_columns(group, false, "N = excluded.N")
+    local quoted_keys, assignments = {}, with_resets(group, format_columns(group, false, "N = excluded.N"))
     for i, key in ipairs(keys) do quoted_keys[i] = quote_name(key) end
     conflict_clause = (" on conflict (%s) do %s"):format(
       table.concat(quoted_keys, ", "), assignments ~= "" and "update set " .. assignments or "nothing")

@@ -23,6 +23,7 @@ return {
       daemons = "string[]?: The daemons that run the workflow. Present if the request has the parameter `all`.",
       stall = "Stall?", copy = "TableCopy?", is_retrying = "boolean?", is_busy = "boolean?",
       paused_tables = "PausedTable[]?",
+      unapplied = "integer?: The number of changes (CDC) that have failed or are held back.",
       is_opening = "boolean?: True while the workflow opens its sources and destinations.",
       missing_input = "string?: Present while a source waits for input that is `absent` or `unreadable`.",
       failed_total = "integer?: The number of records that have failed in all runs since the process started.",
@@ -148,10 +149,11 @@ return {
       "A group of failed records that failed for the same reason.",
       workflow = "string", step = "string", reason = "Text", count = "integer", last_ms = "number?",
       general = "Text?: The failure reason, with the values that are specific to one record left out.",
-      daemon = "string?",
+      daemon = "string?", unapplied = "integer?: The number of changes (CDC) that a destination still awaits.",
     },
     Discarded = {
       "The failed records were discarded.", discarded = "integer: The number of failed records that were discarded.",
+      warning = "string?: Present if a destination can now differ from its source.",
     },
   },
   responses = {

@@ -75,7 +75,7 @@ function M.build(node, forwarder)
       of_version = item.of_version, refused = item.refused, given = item.given, rate = item.rate,
       stall = item.stall, is_retrying = item.is_retrying, is_busy = item.is_busy, waiting_for = item.waiting_for,
       is_opening = item.is_opening, failed_total = item.failed_total, missing_input = item.missing_input,
-      paused_tables = item.paused_tables and redact_causes(node, item.paused_tables),
+      paused_tables = item.paused_tables and redact_causes(node, item.paused_tables), unapplied = item.unapplied,
     }
     if forwarder then add_forwarding_errors(node, forwarder, item, workflows[i]) end
   end

@@ -3,6 +3,7 @@
 local core <const> = require "mycorrizal.core"
 local daemon_registry <const> = require "mycorrizal.fleet.daemon_registry"
 local retry_failed_records <const> = require "mycorrizal.workflow.failures.retry_failed_records"
+local row_order <const> = require "mycorrizal.workflow.failures.row_order"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local workflow_dry_run <const> = require "mycorrizal.command.workflow_dry_run"
@@ -101,6 +102,7 @@ local function count_reasons(store, workflow_name)
       rows_by_id[id], rows[#rows + 1] = row, row
     end
     row.count, row.last_ms = row.count + 1, math.max(row.last_ms, record.time_ms)
+    if record.row_keys and row_order.is_change(record.record) then row.unapplied = (row.unapplied or 0) + 1 end
     if row.count > 1 then row.reason = general end
   end
   return rows
@@ -213,10 +215,13 @@ local function bulk_command(action, count_field, summary_format)
     local keys = select_keys(store, args, flags)
     if not keys then return nil, "specify the KEY of a failed record, or --all [WORKFLOW]", "EINVAL" end
     local record_count
-    record_count, message, code = action(store, keys)
+    record_count, message, code = action(store, keys) -- After a success, `message` is a warning.
     if not record_count then return nil, message, code end
     if record_count == 0 then return { missing = "the failed record does not exist" } end
-    return { value = { [count_field] = record_count }, text = summary_format:format(record_count) }
+    return {
+      value = { [count_field] = record_count, warning = message },
+      text = summary_format:format(record_count) .. (message and ("warning: %s\n"):format(message) or ""),
+    }
   end
 end
 

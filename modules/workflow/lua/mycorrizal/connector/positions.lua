@@ -79,7 +79,8 @@ end
 
 --- Returns the error that pauses a workflow at a failed record, so that later records with its key do not overtake it.
 ---@param batch myco.record.batch
----@param at { part: string, place: string?, failed_table: string? } Receives the record's source table.
+---@param at { part: string, place: string?, failed_table: string?, stopped_at: table? } Receives the record's source
+--- table, and `failure`.
 ---@param failure { row: integer, reason: string }
 ---@return nil
 ---@return string message
@@ -96,7 +97,7 @@ function M.stop_at(batch, at, failure)
     and ". If the source has dropped the constraint, drop it in the destination too" or ""
   local column_remedy <const> = change_op and (reason:find "but the column" or reason:find "out of range")
     and ". If the source has widened the column, change it in the destination too" or ""
-  at.failed_table = source_table
+  at.failed_table, at.stopped_at = source_table, failure
   return nil, table.concat { location, ": ", failure.reason, table_note, constraint_remedy, column_remedy, remedy },
     "ERANGE"
 end

@@ -222,10 +222,14 @@ end
 
 -- ── The beginning of a copy ──
 
--- Several sources of a workflow can write to one table. The merge of one would then delete the rows of the others.
-local function find_other_writer(self, table_name)
+--- Several sources of a workflow can write to one table. The merge of one would then delete the rows of the others.
+---@param table_name string
+---@return string|false|nil reason
+---@return string? message
+---@return string? code
+function Shadows:find_other_writer(table_name)
   local handle <const> = self.handle
-  if not self.is_noted[table_name] then return false end
+  if (handle.context.edge or handle.context.step) == handle.context.step then return false end
   local rows <const>, message, code = handle.session:query(
     ("select 1 from mycorrizal_positions where part = %s and not (%s)"):format(
       handle.driver.shadows.quote_text(handle.session, WRITER_PREFIX .. table_name), handle.owner.where))
@@ -271,7 +275,7 @@ local function find_obstacle(self, adapter, has_truncate)
   local obstacle, message, code = false, nil, nil
   if find then obstacle, message, code = find(self.handle, adapter.target, is_partial) end
   if obstacle ~= false or not has_truncate then return obstacle, message, code end
-  return find_other_writer(self, adapter.options.table)
+  return self:find_other_writer(adapter.options.table)
 end
 
 local function open_shadow(self, adapter, has_truncate)
@@ -355,6 +359,7 @@ function Shadows:redirect(adapter, groups)
     local group <const> = groups[i]
     group.part, group.may_miss = part, group.may_miss or self:state_of(shadow.table, shadow.source) == "new"
     for _, index in ipairs(group.columns) do shadow.columns[adapter.target.columns[index].name] = true end
+    for _, column in ipairs(group.resets or {}) do shadow.columns[column.name] = true end
     if deleted_part and (group.what == "delete" or group.what == "move") then
       groups[#groups + 1] = merge_tables(group, { what = "put", part = deleted_part })
     end

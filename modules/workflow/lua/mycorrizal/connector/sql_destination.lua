@@ -11,6 +11,7 @@ local described_table <const> = require "mycorrizal.connector.described_table"
 local group_order <const> = require "mycorrizal.connector.group_order"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local positions <const> = require "mycorrizal.connector.positions"
+local replica_table <const> = require "mycorrizal.connector.replica_table"
 local schema <const> = require "mycorrizal.connector.schema"
 local sql_cascade <const> = require "mycorrizal.connector.sql_cascade"
 local table_errors <const> = require "mycorrizal.connector.table_errors"
@@ -32,6 +33,7 @@ M.NO_EQUAL_ROW = "cannot apply the change: the table has no primary key, and no 
 ---@field from integer the index of the group's first row in the adapter's row buffer
 ---@field to integer the index of its last row
 ---@field columns integer[]
+---@field resets table[]? The columns of `part.target` that get their defaults. See omitted_columns.lua.
 ---@field may_miss boolean True if changes to missing rows are skipped, because those rows have not been copied yet.
 
 --- How changes are grouped, unless they are simply merged. True: each group contains only consecutive changes. "moves":
@@ -51,6 +53,7 @@ M.NO_EQUAL_ROW = "cannot apply the change: the table has no primary key, and no 
 ---@field engine "postgres"|"mysql"|"sqlite"
 ---@field private cascades table[]? The cascade records of the batch.
 ---@field at table? The positions and other properties of the batch that is being written.
+---@field writer myco.sql_writer.handle?
 ---@field shadows myco.shadow_tables? Keeps unfinished copies away from the tables.
 ---@field private schemaless myco.workflow.tables.flat?
 ---@field private names table<string, string> The destination table of each source table that the options do not map.
@@ -232,9 +235,10 @@ local function adapters_for_tables(self, names, is_dry_run)
     if not table_name then return self:blame(name, message, code) end
     if not index_by_table[table_name] then
       adapters[#adapters + 1] = adapter_for(self, table_name)
-      index_by_table[table_name] = #adapters
+      index_by_table[table_name], adapters[#adapters].batch_tables = #adapters, {}
     end
     adapter_indexes[i] = index_by_table[table_name]
+    adapters[adapter_indexes[i]].batch_tables[name] = true
   end
   return adapters, adapter_indexes
 end
@@ -273,7 +277,7 @@ local function call_adapters(self, method, batch, in_order)
   end
   local adapters, adapter_indexes, code = adapters_for_tables(self, table_names, method == "would")
   if not adapters then return nil, adapter_indexes, code end
-  self.changes:assign(adapter_indexes)
+  self.changes:assign(adapter_indexes, self.at and self.at.replica and self.at.replica.omits_fields)
   local all_rejected = {}
   for i, adapter in ipairs(adapters) do
     local rejections, message, is_missing
@@ -294,18 +298,6 @@ local function any_has_key(adapters)
     end
   end
   return false
-end
-
--- Returns why the deletes that a filter has made could remove other rows of a table, or nil. See row_selection.lua.
-local function find_key_problem(adapter, required_keys)
-  local keys <const> = {}
-  for _, column in ipairs(required_keys and adapter.target.columns or {}) do
-    if column.key then keys[table_schema.field(column.name):lower()] = true end
-  end
-  for _, required in ipairs(next(keys) and required_keys or {}) do
-    if required.table == adapter.source and not keys[required.field:lower()] then return required.problem end
-  end
-  return nil
 end
 
 --- For a dry run: returns the rows of a batch that would be rejected. Changes nothing.
@@ -344,9 +336,9 @@ function Tables:take(batch, order)
     or positions.waits(self.options, any_has_key(adapters))
   local groups = { waits = stops_at_failure, has_changes = has_changes, in_order = in_order or false }
   for _, adapter in ipairs(adapters) do
-    local key_problem <const> = find_key_problem(adapter, self.at and self.at.required_keys)
-    if key_problem then return self:blame(adapter.source, key_problem, "EINVAL") end
-    local table_groups <const> = adapter.rows:groups()
+    local table_groups <const>, problem, problem_code = replica_table.groups_of(self, adapter, batch, has_changes)
+    if table_groups == false then return self:take(batch, order) end
+    if not table_groups then return self:blame(adapter.source, problem, problem_code) end
     if has_changes and self.shadows then
       local ok <const>, message, code = self.shadows:redirect(adapter, table_groups)
       if not ok then return self:blame(adapter.source, message, code) end

@@ -116,7 +116,7 @@ local function open_writer(driver, options, context, is_preview)
   }
   handle.tables = new_destination_tables(handle, native_library)
   handle.tables.shadows = shadow_tables.new(handle)
-  handle.tables.engine = driver.name
+  handle.tables.engine, handle.tables.writer = driver.name, handle
   ok, message, code = connect_session(handle)
   if ok and not options.create then ok, message, code = handle.tables:load() end
   if ok then return handle end

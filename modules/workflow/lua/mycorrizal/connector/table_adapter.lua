@@ -30,6 +30,7 @@ local ALTERS_PER_BATCH_MAX <const> = 100 -- the maximum number of times that a t
 ---@field computed table<string, any>? The names of the generated columns. Fields with these names are omitted.
 ---@field computed_key string? A generated column of the primary key, because of which the table counts as keyless. That
 --- suits only a source that omits the column, and sends all previous values of a row.
+---@field filled table<string, any>? The columns that have received a value. See omitted_columns.lua.
 ---@field has_other_unique boolean? The table has a unique index or an exclusion constraint in addition to the key.
 
 --- The checks of a dry run that depend on the database. None of them changes the database.
@@ -55,6 +56,8 @@ local ALTERS_PER_BATCH_MAX <const> = 100 -- the maximum number of times that a t
 ---@field description myco.table_schema? The source table's description, which a table created from it must match.
 ---@field types myco.table_schema? The known types of the columns that are created or added for fields.
 ---@field source string? A source table whose change records this table receives.
+---@field batch_tables table<string, true>? All source tables whose records it receives in this batch.
+---@field checked_at table? The range of the last batch that replica_table.lua has accepted.
 ---@field future_key string[]? The key that the table gets after its copy. See table_key.lua.
 ---@field lacks_shadow table? The states of the copies when it was found that the table cannot have a shadow.
 ---@field unnumbered table<string, boolean>? The columns whose missing automatic numbering has been logged.

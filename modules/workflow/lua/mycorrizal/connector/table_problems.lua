@@ -10,20 +10,11 @@ local table_errors <const> = require "mycorrizal.connector.table_errors"
 local M <const> = {}
 
 local NOTE_PREFIX <const> = "\tproblem "
+M.NOTE_PREFIX = NOTE_PREFIX
 
 ---@class myco.table_problem
 ---@field cause string
 ---@field is_paused boolean? Otherwise the workflow retries the table's records, and no table continues meanwhile.
-
---- Parses a row of mycorrizal_positions. Returns nothing if the row is not such a note.
----@param part string
----@param source string?
----@return string? name The source table.
----@return myco.table_problem|false|nil problem False if --from has emptied the note.
-function M.parse(part, source)
-  if part:sub(1, #NOTE_PREFIX) ~= NOTE_PREFIX then return nil end
-  return part:sub(#NOTE_PREFIX + 1), source and json.decode(source) or false
-end
 
 local function read_notes(session, where)
   local rows <const>, message, code = session:query(
@@ -31,8 +22,7 @@ local function read_notes(session, where)
   if not rows then return nil, message, code end
   local problems <const> = {}
   for _, row in ipairs(rows) do
-    local name <const>, problem <const> = M.parse(row[1], row[2])
-    if name then problems[name] = problem end
+    problems[row[1]:sub(#NOTE_PREFIX + 1)] = row[2] and json.decode(row[2]) or false -- --from empties the notes.
   end
   return problems
 end

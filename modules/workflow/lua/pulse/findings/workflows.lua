@@ -6,6 +6,7 @@ local workflow_location <const> = require "mycorrizal.command.workflow_location"
 ---@class pulse.facts
 ---@field workflows table[]?
 ---@field published table[]?
+---@field failure_reasons table[]?
 
 ---@class pulse.finding
 ---@field workflow string?
@@ -22,6 +23,9 @@ function M.gather(facts, targets)
     for i, entry in ipairs(workflow_entries) do facts.workflows[i] = entry.item end
   end
   facts.published = list_if_exists(targets.client, facts, "definitions", "workflow published")
+  if facts.workflows and not facts.workflows[1] then -- The private node of `workflow run` lists no workflow.
+    facts.failure_reasons = list_if_exists(targets.client, facts, "failed", "failed reasons")
+  end
   return facts.workflows ~= nil and facts.published ~= nil
 end
 
@@ -92,6 +96,21 @@ function M.cluster.workflow_table_paused(report, facts)
         ("fix the cause, and then run: pulse workflow restart %s --resync %s"):format(status.name, table_word), subject)
     end
   end)
+end
+
+function M.cluster.workflow_changes_unapplied(report, facts)
+  local function visit(status, subject)
+    if not status.unapplied then return end
+    report("problem", ("a destination of the workflow %s differs from its source, because %d changes have failed or "
+      .. "are held back"):format(status.name, status.unapplied),
+      "fix the cause, and then retry them: see pulse failed list " .. status.name, subject)
+  end
+  each_workflow(facts, visit)
+  local counts <const> = {}
+  for _, row in ipairs(facts.failure_reasons or {}) do
+    counts[row.workflow] = row.unapplied and (counts[row.workflow] or 0) + row.unapplied or counts[row.workflow]
+  end
+  for name, count in pairs(counts) do visit({ name = name, unapplied = count }, { workflow = name }) end
 end
 
 local function has_unreadable_input(status)

@@ -13,6 +13,7 @@ local paused_tables <const> = require "mycorrizal.workflow.engine.paused_tables"
 local progress <const> = require "mycorrizal.workflow.cli.progress"
 local resync <const> = require "mycorrizal.workflow.cli.resync"
 local rewind <const> = require "mycorrizal.workflow.engine.rewind"
+local row_order <const> = require "mycorrizal.workflow.failures.row_order"
 local run <const> = require "mycorrizal.workflow.engine.run"
 local sighup_reload <const> = require "mycorrizal.workflow.cli.sighup_reload"
 local state_store <const> = require "mycorrizal.workflow.engine.state_store"
@@ -117,6 +118,13 @@ local function run_until_done(self, stop_at_end)
   if status == "failed" then print_error(reason) end
   if status == "done" and self.running.counts.failed > 0 then
     status, reason = "some failed", ("%d records failed"):format(self.running.counts.failed)
+  end
+  local unapplied <const> = status == "done" and stop_at_end and not is_interrupted
+    and row_order.count_unapplied(self.running)
+  if unapplied then
+    status, reason = "some failed", ("%d changes have failed or are held back, so a destination differs from its "
+      .. "source: while the workflow runs, see `pulse failed list`, and retry or discard them"):format(unapplied)
+    print_error(reason)
   end
   local paused <const> = status == "done" and not is_interrupted and paused_tables.list(self.running)
   if paused then

@@ -19,17 +19,15 @@ local HAZARDS <const> = {
   split = "an update or delete does not remove the records that the step made from the row's earlier list. Replicate "
     .. "the list as one value, and split it in the destination",
 }
-local CHOOSES_TABLE <const> = "the step chooses `_table` by a column, so an update or delete does not reach the table "
-  .. "that has the row's earlier version. Give each table its own `filter` and destination"
 local FAILS_DELETES <const> = "the step fails on a delete, which has no values except its key. Test for _op == "
   .. '"delete" first'
-local REMOVES_OPERATION <const> = "the step removes the field _op, so the workflow will stop at the first delete. "
+local REMOVES_OPERATION <const> = "the step removes the field _op, so the workflow can stop at an update or delete. "
   .. "Retain the fields _op, _table, _old and _unchanged, or set changes = false on the destination"
 
 local function find_hazard(step, source_table)
   if not replica_paths.deletes_after(step) then return nil end
   local table_origin <const> = step_inputs.of(step).derives._table and field_origins.after(step, "_table", source_table)
-  if table_origin and table_origin >= field_origins.COLUMN then return CHOOSES_TABLE end
+  if table_origin and table_origin >= field_origins.COLUMN then return custom_steps.CHOOSES_TABLE end
   return not step_inputs.of(step).selects and HAZARDS[step.kind] or nil
 end
 

@@ -7,6 +7,7 @@ local change_fields <const> = require "mycorrizal.workflow.engine.change_fields"
 local change_guards <const> = require "mycorrizal.workflow.engine.change_guards"
 local destination_writer <const> = require "mycorrizal.workflow.engine.destination_writer"
 local external_step <const> = require "mycorrizal.workflow.engine.external_step"
+local replica_edge <const> = require "mycorrizal.workflow.engine.replica_edge"
 local schema_flow <const> = require "mycorrizal.workflow.engine.schema_flow"
 local shared_destination <const> = require "mycorrizal.workflow.engine.shared_destination"
 
@@ -75,6 +76,7 @@ end
 local function build_destination_node(run, step, path, route)
   local node <const> = { edge = add_destination_edge(run, step, path), next = {}, names = {} }
   node.edge.schema_flow = schema_flow.new(route, not step.origin and run.plan.schema or nil)
+  node.edge.replica = replica_edge.new(node.edge, route)
   local cast_step <const> = node.edge.schema_flow:cast_step()
   if not cast_step then return node end
   local cast <const>, message, code = run.engine:steps { cast_step }

@@ -3,8 +3,10 @@
 
 local json <const> = require "mycorrizal.json"
 local plan <const> = require "mycorrizal.workflow.definition.plan"
+local replica_edge <const> = require "mycorrizal.workflow.engine.replica_edge"
 local replica_paths <const> = require "mycorrizal.workflow.engine.replica_paths"
 local step_effects <const> = require "mycorrizal.workflow.engine.step_effects"
+local step_inputs <const> = require "mycorrizal.workflow.engine.step_inputs"
 
 local M <const> = {}
 
@@ -118,55 +120,70 @@ local function find_lost_changes(self, batch, olds)
   return checks
 end
 
--- Finds the updates that change a field from which the step derives a key.
-local function find_derived_key_changes(self, batch)
-  local checks <const> = {}
-  for key in pairs(self.keys) do
-    local formula <const> = not self.effect.assigned["_old." .. key] and self.step.options.fields[key] or ""
-    for field in formula:gmatch "[%w_\128-\255]+" do
-      local values <const> = batch:column(field)
-      for row, old_value in pairs(batch:column("_old." .. field)) do
-        if old_value and old_value ~= values[row] then checks[row] = if_present(DERIVED:format(field, key, key)) end
-      end
+-- Returns a row whose update changes a field from which the step derives `key`, and the reason why that is a problem.
+local function find_derived_change(step, key, before, is_wanted)
+  for field in pairs(step_inputs.of(step).derives[key] or {}) do
+    local values <const> = before:column(field)
+    for row, old_value in pairs(before:column("_old." .. field)) do
+      if old_value and old_value ~= values[row] and is_wanted(row) then return row, DERIVED:format(field, key, key) end
     end
   end
-  return checks
 end
 
-local function read_keys(self, batch)
-  local columns <const> = {}
-  for key in pairs(self.keys) do columns[key] = { new = batch:column(key), old = batch:column("_old." .. key) } end
-  return columns
-end
-
--- Finds the updates of a key, to check that a function which changes a destination's key also changes it in `_old`.
-local function find_key_updates(self, batch, olds)
-  local checks <const>, before <const> = {}, read_keys(self, batch)
-  local after
-  for row in pairs(olds) do
-    checks[row] = function(operation)
-      after = after or read_keys(self, batch)
-      for key, was in pairs(operation and before or {}) do
-        if after[key].new[row] ~= was.new[row] and after[key].old[row] == was.old[row] then
-          return NOT_DERIVED:format(key, key)
-        end
-      end
+-- The same for a function or program that changes `key`, but not its previous value.
+local function find_custom_change(key, before, after, new_rows, is_wanted)
+  local values <const>, old_values <const> = before:column(key), before:column("_old." .. key)
+  local new_values <const>, new_old_values <const> = after:column(key), after:column("_old." .. key)
+  for row in pairs(before:keyed { "_old" }) do
+    local new_row <const> = new_rows and new_rows[row] or row
+    if new_values[new_row] ~= values[row] and new_old_values[new_row] == old_values[row] and is_wanted(row) then
+      return row, NOT_DERIVED:format(key, key)
     end
   end
-  return checks
 end
 
--- Prepares a batch that is about to enter the step. Returns the checks for afterwards, by row.
+-- Lets the destinations check that a step which makes a field of their key also makes its previous value.
+local function report_key_changes(step, batch, pass)
+  local before <const> = batch:copy()
+  return function(new_rows)
+    local after <const>, tables <const> = batch:copy(), batch:column "_table"
+    replica_edge.report(pass.range, { step = step, wrong_old = function(key, names)
+      local function is_wanted(row)
+        local name <const> = tables[new_rows and new_rows[row] or row]
+        return name ~= nil and (not names or names[name or ""] or not (pass.schemas or {})[next(names)])
+      end
+      local row, reason
+      if step_inputs.is_custom(step) then
+        row, reason = find_custom_change(key, before, after, new_rows, is_wanted)
+      else
+        row, reason = find_derived_change(step, key, before, is_wanted)
+      end
+      return row and pass.describe(before, row, reason)
+    end })
+  end
+end
+
+-- Prepares a batch that is about to enter a step that removes, renames or converts fields. Returns the checks for
+-- afterwards, by row.
 ---@return table<integer, myco.workflow.change_check>?
 local function prepare(self, batch, engine)
   local olds <const> = batch:keyed { "_old" }
-  if self.step.fn then return next(olds) and find_key_updates(self, batch, olds) end
   if self.effect.kept or self.effect.removed then return find_lost_changes(self, batch, olds) end
   if self.old_step and (next(olds) or self.effect.renamed and next(batch:keyed { "_unchanged" })) then
     self.old_steps = self.old_steps or assert(engine:steps { self.old_step })
     self.old_steps:run(batch)
-  elseif next(olds) and self.effect.assigned then
-    return find_derived_key_changes(self, batch)
+  end
+end
+
+-- Reports an update or delete that a step turns into an ordinary record, which a destination then appends.
+local function report_appended(step, batch, pass)
+  for row, operation in pairs(pass.operations) do
+    if operation == "update" or operation == "delete" or operation == "truncate" then
+      local reason <const> = REMOVED:format("_op", operation)
+      return replica_edge.report(pass.range, {
+        step = step, lost_operation = pass.describe(batch, row, reason), warning = step.name .. ": " .. reason,
+      })
+    end
   end
 end
 
@@ -186,7 +203,20 @@ end
 --- Returns whether a step removes `_op` from deletes that a destination must apply.
 ---@param step myco.workflow.step
 ---@return boolean?
-function M.loses_deletes(step) return removes_operation(step_effects.of(step)) and needs_operation(step) end
+function M.loses_deletes(step)
+  local effect <const>, keys <const> = step_effects.of(step), keys_after(step)
+  local is_log <const> = not keys or keys._time or not next(keys) and not (effect.kept and not effect.kept._time)
+  return removes_operation(effect) and not is_log and not is_operation_saved(step)
+end
+
+--- Returns the guard of a step that makes fields for a replica, or nil for other steps.
+---@param step myco.workflow.step
+---@return myco.workflow.change_guard?
+function M.key_guard(step)
+  local makes_fields <const> = step_inputs.is_custom(step) or next(step_inputs.of(step).derives)
+  if not makes_fields or not keys_after(step) then return nil end
+  return function(batch, pass) return next(batch:keyed { "_old" }) and report_key_changes(step, batch, pass) end
+end
 
 --- Returns the guard of a transform, or nil if it needs none. A hidden value must not stay readable in `_old`, so
 --- `hash` and `mask` have one with any destination.
@@ -195,14 +225,16 @@ function M.loses_deletes(step) return removes_operation(step_effects.of(step)) a
 function M.guard(step)
   local effect <const> = step_effects.of(step)
   local is_relevant <const> = effect.kept or removes_operation(effect) or effect.renamed
-    or effect.converted or effect.edits_text or step.kind == "format" or step.kind == "compute"
-    or step.fn and replica_paths.may_receive_operation(step)
+    or effect.converted or effect.edits_text
   if not (effect.obscures or is_relevant and keys_after(step)) then return nil end
   local self <const> = {
     step = step, effect = effect, keys = keys_after(step) or {}, needs_operation = needs_operation(step),
     old_step = step_for_old(step, effect),
   }
+  local may_append <const> = removes_operation(effect) and replica_paths.receives_changes(step)
+    and not is_operation_saved(step)
   return function(batch, pass)
+    if may_append then report_appended(step, batch, pass) end
     local checks <const> = prepare(self, batch, pass.engine)
     return checks and next(checks) and function()
       local operations <const>, problems <const> = batch:column "_op", {}

@@ -21,6 +21,7 @@ local M <const> = {}
 ---@field operations table<integer, string|false> The `_op` of each record before the step.
 ---@field updates table<string, true> The operations that may replace an earlier version of a row.
 ---@field warn fun(message: string) Logs a warning, once.
+---@field describe fun(batch: any, row: integer, reason: string): string Returns the message that stops the workflow.
 
 --- The reasons to stop the workflow, by row.
 ---@alias myco.workflow.change_problems table<integer, string>
@@ -46,7 +47,7 @@ local function list_guards(step)
     and (replica_paths.keys_after(step) or replica_paths.receives_changes(step))
   for _, new_guard in ipairs(has_changes and {
     row_selection.keyless_guard, unchanged_columns.guard, change_warnings.guard, row_selection.guard,
-    custom_steps.guard,
+    custom_steps.guard, change_fields.key_guard,
   } or {}) do
     guards[#guards + 1] = new_guard(step)
   end
@@ -63,7 +64,7 @@ function M.is_needed(step) return list_guards(step)[1] ~= nil end
 ---@param step myco.workflow.step
 ---@return boolean
 function M.needs_output(step)
-  return (step_inputs.of(step).selects or custom_steps.is_custom(step)) and M.is_needed(step)
+  return (step_inputs.of(step).selects or step_inputs.is_custom(step)) and M.is_needed(step)
 end
 
 --- Returns the guards of a transform, or nil if it has none.
@@ -75,12 +76,15 @@ function M.new(run, step)
   return guards[1] and setmetatable({ run = run, step = step, guards = guards, warned = {} }, Guards)
 end
 
+local function describe(self, batch, range, row, reason)
+  return ("%s: %s: %s"):format(self.step.name, positions.locate(batch, range, row), reason)
+end
+
 local function stop_at_first(self, batch, range, problems)
   local first_row = math.maxinteger
   for row in pairs(problems or {}) do first_row = math.min(first_row, row) end
   if first_row == math.maxinteger then return true end
-  return nil, ("%s: %s: %s"):format(self.step.name, positions.locate(batch, range, first_row), problems[first_row]),
-    "EINVAL"
+  return nil, describe(self, batch, range, first_row, problems[first_row]), "EINVAL"
 end
 
 local function new_pass(self, range)
@@ -93,6 +97,7 @@ local function new_pass(self, range)
   if not range.from and source and source.side.replaces then updates.insert, updates.copy = true, true end -- A retry.
   return {
     engine = self.run.engine, source = source, range = range, schemas = range.schemas, updates = updates, warn = warn,
+    describe = function(batch, ...) return describe(self, batch, range, ...) end,
   }
 end
 

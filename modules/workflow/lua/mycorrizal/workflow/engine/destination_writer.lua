@@ -13,6 +13,7 @@ local held_back_records <const> = require "mycorrizal.workflow.failures.held_bac
 local loop <const> = require "mycorrizal.io.loop"
 local position_history <const> = require "mycorrizal.workflow.engine.position_history"
 local read_ahead_limit <const> = require "mycorrizal.workflow.engine.read_ahead_limit"
+local replica_key <const> = require "mycorrizal.workflow.engine.replica_key"
 local row_order <const> = require "mycorrizal.workflow.failures.row_order"
 local task <const> = require "mycorrizal.task"
 local write_latency <const> = require "mycorrizal.workflow.engine.write_latency"
@@ -45,6 +46,7 @@ local CHECKPOINT_INTERVAL_MS <const> = 1000
 ---@field in_flight_bytes integer The size of the batch in flight, in bytes. See read_ahead_limit.lua.
 ---@field run table
 ---@field schema_flow myco.workflow.schema_flow?
+---@field replica myco.workflow.replica_edge?
 ---@field private dirty boolean? The positions have advanced since they were last stored.
 ---@field private is_holding boolean? True if the last flush left some records unwritten, as in an unfinished object.
 ---@field private has_new_records boolean? Records were written since the positions were last stored.
@@ -167,7 +169,7 @@ local function write_batch(self, batch, range, store_failures)
       identity = range.identity, keep = function(...) return rejections:store_rejections(...) end,
       copy_states = range.copy_states, paused_tables = range.pauses and range.pauses.tables,
       pauses_tables = range.pauses and range.pauses.is_enabled, splits_transaction = range.splits_transaction,
-      required_keys = range.required_keys and range.required_keys[self.step.name],
+      replica = self.replica, source_range = range,
     }
     if self.schema_flow then
       write_range.schemas, write_range.is_filtered, write_range.types = self.schema_flow:apply(range.schemas)
@@ -226,6 +228,7 @@ function Edge:write(batch, range, store_failures)
   if not range.from and deep_equal(self.written[range.part], range.to) then return true end
   local ok, message, code = self:await_write()
   if ok then ok, message, code = self.order:admit(batch, range, store_failures) end
+  if ok and self.replica then ok, message, code = replica_key.check_option(self.replica, self.step, batch, range) end
   if not ok then return nil, message, code end
   if not self.step.side.positions then return write_batch(self, batch, range, store_failures) end
   if self.batch_copy and self.batch_copy:size() - batch:size() > SPARE_BYTES_MAX then self.batch_copy:shrink() end

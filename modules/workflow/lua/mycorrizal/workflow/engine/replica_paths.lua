@@ -3,7 +3,6 @@
 
 local aggregating_step <const> = require "mycorrizal.workflow.engine.aggregating_step"
 local step_effects <const> = require "mycorrizal.workflow.engine.step_effects"
-local step_inputs <const> = require "mycorrizal.workflow.engine.step_inputs"
 
 local M <const> = {}
 
@@ -36,31 +35,6 @@ function M.keys_after(step, keys)
     end
   end
   return keys
-end
-
---- Lists the replicas whose key must contain a field of the source's key. A step that reads the field exempts those
---- after it, because it may select one value, or make another key from it.
----@param step myco.workflow.step
----@param field string The field's name in the output of `step`.
----@param via myco.workflow.step? Only the replicas after this step count.
----@param found table? The list to add them to.
----@return { name: string, field: string, keys: table<string, true> }[]
-function M.replicas_needing(step, field, via, found)
-  found = found or {}
-  for _, successor in ipairs(step.next) do
-    if M.passes_records(successor) then
-      local inputs <const>, renamed <const> = step_inputs.of(successor), step_effects.of(successor).renamed or {}
-      local is_read <const> = inputs.reads[field]
-        or inputs.is_opaque and (not successor.fn or step_inputs.mentions(successor, field))
-      if not is_read then
-        M.replicas_needing(successor, renamed[field] or field, successor ~= via and via or nil, found)
-      end
-    elseif not via then
-      local keys <const> = M.keys_after { next = { successor } }
-      found[#found + 1] = keys and { name = successor.name, field = field, keys = keys }
-    end
-  end
-  return found
 end
 
 --- Returns whether a step removes the field `_op`.
@@ -117,12 +91,16 @@ function M.find_source(step, test)
   end
 end
 
+--- Returns whether a source is known to deliver changes.
+---@param source myco.workflow.step
+---@return boolean
+function M.delivers_changes(source) return source.side.tells_changes or source.options.as == "debezium" end
+
 --- Returns whether a step receives the records of a source that is known to deliver changes.
 ---@param step myco.workflow.step
 ---@return boolean
 function M.receives_changes(step)
-  local function delivers_changes(source) return source.side.tells_changes or source.options.as == "debezium" end
-  return M.may_receive_operation(step) and M.find_source(step, delivers_changes) ~= nil
+  return M.may_receive_operation(step) and M.find_source(step, M.delivers_changes) ~= nil
 end
 
 --- Returns whether `step` or a later transform satisfies `test`.

@@ -2,6 +2,7 @@
 -- of the row's previous version, unless that version cannot have passed the step either.
 
 local field_origins <const> = require "mycorrizal.workflow.engine.field_origins"
+local replica_edge <const> = require "mycorrizal.workflow.engine.replica_edge"
 local replica_paths <const> = require "mycorrizal.workflow.engine.replica_paths"
 local step_inputs <const> = require "mycorrizal.workflow.engine.step_inputs"
 
@@ -9,11 +10,6 @@ local M <const> = {}
 
 local UNSURE <const> = "cannot tell whether a row that no longer matches was replicated before, because an earlier "
   .. "step may have made the field %s from `_table`. Such rows remain in the destination: set the field with `compute`"
-local KEEP_ROWS <const> = "or add `_op != 'delete' and` to the condition of a `filter`, which omits all deletes"
-local MERGED <const> = "the row does not match, and its delete could delete another row, because the destination's key "
-  .. "lacks %s, which is part of the source's key: add that field to the key, " .. KEEP_ROWS
-local UNDESCRIBED <const> = "the source does not describe its key, so a row that does not match deletes any row with "
-  .. "the same key in the destination. If rows of the source can share that key, extend it, " .. KEEP_ROWS
 
 --- The fields of one table's changes whose previous values are unknown, as arguments for batch:distrust().
 ---@class myco.workflow.unknown_fields
@@ -113,34 +109,6 @@ local function delete_departed_rows(batch, updates, olds, fields_of, warn)
   return deletes
 end
 
--- Returns why the deletes that a step makes for a table could remove other rows, or false. A replica without the
--- option `key` knows its key only when it writes, so it receives the condition in `range.required_keys`.
-local function find_merged_key(step, table_name, source_table, pass)
-  if not source_table.key and not source_table.is_keyless then pass.warn(UNDESCRIBED) end
-  for field in pairs(pass.source and source_table.key or {}) do
-    for _, replica in ipairs(replica_paths.replicas_needing(pass.source, field, step)) do
-      local required <const> = pass.range.required_keys or {}
-      if next(replica.keys) and not replica.keys[replica.field] then return MERGED:format(replica.field) end
-      pass.range.required_keys, required[replica.name] = required, required[replica.name] or {}
-      table.insert(required[replica.name],
-        { table = table_name, field = replica.field, problem = MERGED:format(replica.field) })
-    end
-  end
-  return false
-end
-
-local function check_deletes(step, batch, deletes, fields_of, pass)
-  local remaining <const>, by_table <const>, problems <const> = batch:column "_op", {}, {}
-  for _, row in ipairs(deletes) do
-    local source_table <const> = remaining[row] and fields_of(row).source_table
-    if source_table and by_table[source_table] == nil then
-      by_table[source_table] = find_merged_key(step, batch:column("_table")[row], source_table, pass)
-    end
-    problems[row] = by_table[source_table] or nil
-  end
-  return problems
-end
-
 --- Returns the guard of a step that selects rows for a replica, or nil for other steps.
 ---@param step myco.workflow.step
 ---@return myco.workflow.change_guard?
@@ -166,7 +134,7 @@ function M.guard(step)
       for _, row in ipairs(bypassing) do batch:restore(row) end
       local deletes <const> = updates[1] and delete_departed_rows(batch, updates, olds, fields_of, pass.warn) or {}
       if deletes[1] and again then again:run(batch) end
-      return deletes[1] and check_deletes(step, batch, deletes, fields_of, pass)
+      if deletes[1] then replica_edge.report(pass.range, { step = step, makes_deletes = true }) end
     end
   end
 end

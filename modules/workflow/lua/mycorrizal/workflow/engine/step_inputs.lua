@@ -95,6 +95,11 @@ function M.of(step)
   return descriptions[step]
 end
 
+--- Returns whether a step runs the user's own code.
+---@param step myco.workflow.step
+---@return boolean
+function M.is_custom(step) return step.kind == "apply" or M.of(step).is_opaque end
+
 local function contains_word(value, pattern, seen)
   if type(value) == "string" then return value:find(pattern) ~= nil end
   if seen[value] or type(value) ~= "table" and type(value) ~= "function" then return false end

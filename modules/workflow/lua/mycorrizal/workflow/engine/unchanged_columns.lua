@@ -2,6 +2,7 @@
 -- read such a value from its table does so if a step needs it. With other sources, the workflow stops.
 
 local json <const> = require "mycorrizal.json"
+local replica_edge <const> = require "mycorrizal.workflow.engine.replica_edge"
 local replica_paths <const> = require "mycorrizal.workflow.engine.replica_paths"
 local row_selection <const> = require "mycorrizal.workflow.engine.row_selection"
 local step_effects <const> = require "mycorrizal.workflow.engine.step_effects"
@@ -95,6 +96,7 @@ function M.guard(step)
         problems[row] = OMITTED:format(field)
       elseif olds[row] then
         row_selection.to_delete(batch, row, fields_of(row), true)
+        replica_edge.report(pass.range, { step = step, makes_deletes = true })
       else
         batch:drop(row) -- A later change deletes the row, or has all its values under another key.
       end

@@ -210,6 +210,7 @@ local function exclude_failed_rows(self)
 end
 
 --- Writes the batch. If a rejected record holds back later records with its key, writes it again without them.
+--- A replayed record does not make the workflow wait: it fails again, and still holds back the later ones.
 ---@param range table The position range that is passed to the destination.
 ---@return any ok The results are those of the destination's write().
 ---@return any
@@ -218,9 +219,13 @@ function BatchRejections:write(range)
   local edge = self.index.edge
   local ok, message, code
   repeat
-    self.needs_rewrite = false
+    self.needs_rewrite, range.stopped_at = false, nil
     if edge.step.side.positions then exclude_failed_rows(self) end -- Only these have their own copy of the batch.
     ok, message, code = edge.step.side.write(edge.handle, self.batch, range)
+    if range.stopped_at and self.range.only and edge.step.side.positions then
+      ok, message, code = store_rejected(self, { range.stopped_at })
+      self.needs_rewrite = ok
+    end
   until not self.needs_rewrite
   return ok, message, code
 end

@@ -43,6 +43,16 @@ function KeySet:put(id, keys)
   self.keys[id] = keys
 end
 
+--- Returns whether each of `keys` is a key of some record.
+---@param keys string[]
+---@return boolean
+function KeySet:has_all(keys)
+  for _, key in ipairs(keys) do
+    if not self.at[key] then return false end
+  end
+  return true
+end
+
 --- Returns the sets of the records that have a key which overlaps one of `keys`. No set is empty.
 ---@param keys string[]
 ---@return table<any, true>[]

@@ -30,6 +30,9 @@ local UNKNOWN_KEY <const> = "this record may overwrite a later record, because a
   .. "destination, and then retry it again or discard it. It had failed with: "
 local WAS_SPLIT <const> = "this record may repeat the other elements of its list, which `split` has already passed on: "
   .. "remove those with `pulse failed edit`, and then retry it again. It had failed with: "
+local DISCARDED_CHANGE <const> = "a change was discarded, so its table in the destination can now differ from the "
+  .. "source, even after later changes of the row. To repair it, copy the table again with `mycorrizal workflow "
+  .. "resync`, or `pulse workflow restart --resync`"
 
 M.PARTITION = REPLAY_PARTITION
 
@@ -90,11 +93,12 @@ end
 ---@return string? code
 function M.request_replay(store, keys) return process_in_chunks(store, keys, mark_many_for_replay) end
 
-local function delete_failed_records(store, keys, workflows)
+local function delete_failed_records(store, keys, workflows, outcome)
   local records, message, code = store.failed:get_many(keys)
   if not records then return nil, message, code end
   for _, record in pairs(records) do
     if record.holds or record.row_keys then workflows[record.workflow] = true end
+    if row_order.is_change(record.record) and not record.is_outdated then outcome.warning = DISCARDED_CHANGE end
   end
   return store.failed:del_many(keys)
 end
@@ -103,9 +107,15 @@ end
 ---@param store { positions: myco.septum, failed: myco.septum }
 ---@param keys string[]
 ---@return integer? count The number of records that existed.
----@return string? message
+---@return string? message After a success, a warning.
 ---@return string? code
-function M.discard(store, keys) return process_in_chunks(store, keys, delete_failed_records) end
+function M.discard(store, keys)
+  local outcome <const> = {}
+  local count <const>, message, code = process_in_chunks(store, keys, function(_, chunk, workflows)
+    return delete_failed_records(store, chunk, workflows, outcome)
+  end)
+  return count, message or outcome.warning, code
+end
 
 -- Returns a source's failed records that are marked for replay or block later ones with their key, oldest first.
 local function find_pending(store, workflow, source)
@@ -262,11 +272,12 @@ local function refusal_of(run, source, record)
   if record.is_outdated then return record.reason end
   if (record.size or 0) > #record.record then
     return "only the beginning of this record is stored: replace it with `pulse failed edit`, or discard it"
+      .. (row_order.is_change(record.record) and " and copy its table again with `resync`" or "")
   end
   local edges <const> = replay_route.target_edges(run, record)
   if not next(edges) then return ("the workflow no longer has the destination %s"):format(record.edge or "") end
   local is_untracked <const> = source.step.side.tells_changes and not record.row_keys and not record.holds
-  for edge in pairs(is_untracked and record.record:find '"_op":' and edges or {}) do
+  for edge in pairs(is_untracked and row_order.is_change(record.record) and edges or {}) do
     if row_keys.applies_changes(edge.step) then
       return "this change may be outdated, because later changes of its row were not held back: discard it, and copy "
         .. "the table again with `resync`"

@@ -4,7 +4,8 @@
 --     a change (CDC)                        It may depend on the failed one, so it is held back as a failed record.
 --     a truncate, or an ordinary record     It replaces the row, so it is written, and the failed one is outdated.
 --
--- A change that is too large to be stored is written too. An outdated record stays in the queue, but is not retried.
+-- A change that is too large to be stored is written too, if it replaces all that the failed ones would write. An
+-- outdated record stays in the queue, but is not retried.
 
 local dead_letter_queue <const> = require "mycorrizal.workflow.failures.dead_letter_queue"
 local key_set <const> = require "mycorrizal.workflow.failures.key_set"
@@ -17,26 +18,53 @@ M.HELD_BACK = "this record was held back to preserve the order, because an earli
 
 local OUTDATED <const> = "this record is outdated and cannot be retried, because its row was written or read again "
   .. "afterwards. It had failed with: "
+local OLD_KEY_REMAINS <const> = "the destination can still have the row under another key: remove it there, or copy "
+  .. "the table again with `resync`. The change had failed with: "
 local CANNOT_SKIP <const> = "%s: a %s failed, and cannot be stored for a retry: %s. Correct the step, and start the "
   .. "workflow again"
 
 ---@class myco.workflow.row_order
 ---@field private edge myco.workflow.edge
 ---@field private failed myco.workflow.key_set The edge's failed records, by their keys in the store.
+---@field private is_change table<string, true> Those of them that are changes.
 ---@field private seen_parts table<string, true> The partitions from which the edge has received a batch.
 local RowOrder <const> = {}
 RowOrder.__index = RowOrder
 
 ---@param edge myco.workflow.edge
 ---@return myco.workflow.row_order
-function M.new(edge) return setmetatable({ edge = edge, failed = key_set.new(), seen_parts = {} }, RowOrder) end
+function M.new(edge)
+  return setmetatable({ edge = edge, failed = key_set.new(), is_change = {}, seen_parts = {} }, RowOrder)
+end
+
+--- Returns whether the text of a failed record is that of a change.
+---@param text string
+---@return boolean
+function M.is_change(text) return text:find('"_op":', 1, true) ~= nil end
+
+local function index_record(self, store_key, keys, text)
+  self.failed:put(store_key, keys)
+  self.is_change[store_key] = M.is_change(text) or nil
+end
+
+--- Returns the number of changes that a run's destinations lack, because they have failed or are held back.
+---@param run { edges: myco.workflow.edge[] }
+---@return integer?
+function M.count_unapplied(run)
+  local count
+  for _, edge in ipairs(run.edges) do
+    local order <const> = edge.order --[[@as any]]
+    for store_key in pairs(order.is_change) do count = order.failed.keys[store_key] and (count or 0) + 1 or count end
+  end
+  return count
+end
 
 --- Loads the keys from the store. It is called at startup, and after records were replayed or discarded.
 function RowOrder:rebuild()
   local run <const> = self.edge.run
-  self.failed = key_set.new()
+  self.failed, self.is_change = key_set.new(), {}
   dead_letter_queue.each_record_of(run.store, run.name, self.edge.id, function(store_key, record)
-    self.failed:put(store_key, record.row_keys)
+    index_record(self, store_key, record.row_keys, record.record)
   end)
 end
 
@@ -132,6 +160,20 @@ local function take_overlapping(self, keys, outdated)
   end
 end
 
+-- Returns whether a change leaves nothing of what the failed records of its rows would write.
+local function replaces_failed(self, found, line)
+  local own <const> = key_set.new()
+  own:put(true, found.keys)
+  for _, set in ipairs(self.failed:overlapping(found.keys)) do
+    for store_key in pairs(set) do
+      if found.is_vague or line:find('"_unchanged":', 1, true) or not own:has_all(self.failed.keys[store_key]) then
+        return false
+      end
+    end
+  end
+  return true
+end
+
 --- Stores the deferred failures of a batch, and marks the records that must wait as failed. Call it before the write.
 ---@param batch myco.record.batch
 ---@param range table
@@ -154,7 +196,8 @@ function RowOrder:admit(batch, range, store_failures)
     if record.reason and found.operation and found.keys[1] and not can_wait then
       local what <const> = found.operation == "truncate" and "truncate" or "very large change"
       return nil, CANNOT_SKIP:format(record.step, what, record.reason), "EINVAL"
-    elseif not record.reason and not (found.operation and can_wait) then
+    elseif not record.reason and (not found.operation or found.operation == "truncate"
+      or not can_wait and replaces_failed(self, found, record.line)) then
       take_overlapping(self, found.keys, outdated)
     elseif not record.reason and self.failed:overlapping(found.keys)[1] then
       record.reason, record.step, record.is_held = M.HELD_BACK, edge.step.name, true
@@ -164,7 +207,7 @@ function RowOrder:admit(batch, range, store_failures)
     if record.reason then
       record.edge, record.row_keys = edge.id, found.keys[1] and found.keys
       failures[#failures + 1] = record
-      self.failed:put(store_key_of(self, range, record.row), record.row_keys)
+      index_record(self, store_key_of(self, range, record.row), record.row_keys, record.line)
     end
   end
   if failures[1] then ok, message, code = store_failures(failures) end
@@ -189,8 +232,11 @@ function RowOrder:add_rejections(batch, range, rejections)
     local rejection <const>, found <const> = by_row[origins[i].row], all_keys[i]
     if rejection and found.keys[1] and not found.is_vague then
       rejection.row_keys = found.keys
-      if later:overlapping(found.keys)[1] then mark_outdated(rejection) end
-      self.failed:put(store_key_of(self, range, rejection.row), rejection.row_keys)
+      if later:overlapping(found.keys)[1] then
+        rejection.reason = (later:has_all(found.keys) and "" or OLD_KEY_REMAINS) .. rejection.reason
+        mark_outdated(rejection)
+      end
+      index_record(self, store_key_of(self, range, rejection.row), rejection.row_keys, rejection.line)
     end
     later:put(i, found.keys)
   end

@@ -4,6 +4,7 @@
 local copy_progress <const> = require "mycorrizal.workflow.engine.copy_progress"
 local loop <const> = require "mycorrizal.io.loop"
 local paused_tables <const> = require "mycorrizal.workflow.engine.paused_tables"
+local row_order <const> = require "mycorrizal.workflow.failures.row_order"
 local step_counters <const> = require "mycorrizal.workflow.engine.step_counters"
 
 local M <const> = {}
@@ -121,6 +122,7 @@ function M.build(supervisor)
     status.written, status.lag, status.epoch = run:written_count(), supervisor.run and run:lag(), run.epoch
     status.buffer, status.leaves = step_counters.buffer_usage(run), step_counters.describe_leftovers(run)
     status.paused_tables = supervisor.state ~= "elsewhere" and paused_tables.list(run) or nil
+    status.unapplied = supervisor.state ~= "elsewhere" and row_order.count_unapplied(run) or nil
     status.copy = supervisor.run and copy_progress.active_progress(run)
   end
   add_stall_state(supervisor, status)

@@ -157,21 +157,28 @@ function Destination:positions()
   return positions
 end
 
---- Returns the source tables that the workflow does not deliver, by name.
----@return table<string, myco.table_problem>?
+--- Returns the notes of one kind, by the name of their table.
+---@param kind { NOTE_PREFIX: string } The module that writes them.
+---@return table<string, table>?
 ---@return string? message
-function Destination:problems()
+function Destination:notes(kind)
   local rows <const>, message, code = self.session:query(NOTES_QUERY)
   if not rows then return code == "ENOTFOUND" and {} or nil, message end
-  local problems, home = {}, self.step.options.home
+  local notes, home, length = {}, self.step.options.home, #kind.NOTE_PREFIX
   for _, row in ipairs(rows) do
     if matches_name(row[2], self.workflow, "@") and matches_name(row[3], self.step.name, "<") then
       home = home or row[1]
-      local name <const>, problem <const> = table_problems.parse(row[4], row[5])
-      if row[1] == home and problem then problems[name] = problem end
+      if row[1] == home and row[5] and row[4]:sub(1, length) == kind.NOTE_PREFIX then
+        notes[row[4]:sub(length + 1)] = json.decode(row[5])
+      end
     end
   end
-  return problems
+  return notes
 end
+
+--- Returns the source tables that the workflow does not deliver, by name.
+---@return table<string, myco.table_problem>?
+---@return string? message
+function Destination:problems() return self:notes(table_problems) end
 
 return M

@@ -5,6 +5,7 @@ local databases <const> = require "mycorrizal.workflow.verify.databases"
 local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local failure <const> = require "mycorrizal.workflow.verify.failure"
 local loop <const> = require "mycorrizal.io.loop"
+local omitted_columns <const> = require "mycorrizal.connector.omitted_columns"
 local record <const> = require "mycorrizal.record"
 local table_comparison <const> = require "mycorrizal.workflow.verify.table_comparison"
 local task <const> = require "mycorrizal.task"
@@ -99,7 +100,7 @@ local function open_source_table(endpoints, source_table, omitted)
   local reader <const>, message = source.reader.open(source.session, engine:batch(BATCH_BYTES_MAX), source_table)
   failure.check(reader, message or "its columns changed during the comparison")
   if not endpoints.transforms[1] then return source_table, reader end
-  return transformed_table.open(engine, endpoints.transforms, source_table, reader, omitted)
+  return transformed_table.open(engine, endpoints.transforms, source_table, reader, omitted, endpoints.filled)
 end
 
 -- Returns those of the tables whose rows the transforms do not all drop.
@@ -149,6 +150,7 @@ local function compare_table(endpoints, source_table, options)
     failure.check(nil, ("%s and %s are written to the same table"):format(arriving[1].name, arriving[2].name))
   end
   if arriving[1] and arriving[1].name ~= source_table.name then return no_rows() end
+  endpoints.filled = endpoints.transforms[1] and failure.check(destination:notes(omitted_columns))[target_table.table]
   local expected_table <const>, reader <const>, destination_reader, message, missing_columns =
     open_readers(endpoints, source_table, from_clause)
   if missing_columns then

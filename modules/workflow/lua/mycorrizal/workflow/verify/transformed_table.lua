@@ -1,6 +1,7 @@
 -- Reads a source table through the workflow's steps, so that its rows can be compared with those of a destination.
 
 local failure <const> = require "mycorrizal.workflow.verify.failure"
+local field_lineage <const> = require "mycorrizal.workflow.engine.field_lineage"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local plan <const> = require "mycorrizal.workflow.definition.plan"
 local step_effects <const> = require "mycorrizal.workflow.engine.step_effects"
@@ -110,8 +111,9 @@ function Reader:has_rows(field)
   return false
 end
 
--- Returns the fields that the rows have after the steps, for steps whose options do not tell.
-local function discover_fields(self)
+-- Returns the fields that the rows have after the steps, for steps whose options do not tell. They include those of
+-- `filled` that an earlier version of a row had.
+local function discover_fields(self, steps, filled)
   local known <const>, fields <const>, next_chunk <const> = {}, {}, self:scan()
   for _, field in ipairs(self.fields) do known[field.name] = field end
   while failure.check(next_chunk()) do
@@ -119,6 +121,11 @@ local function discover_fields(self)
       if known[name] ~= false then fields[#fields + 1] = known[name] or { name = name, is_changed = true } end
       known[name] = false
     end
+  end
+  for name, how in pairs(fields[1] and filled or {}) do
+    local may_remain <const> = known[name] == nil and how == true
+      and field_lineage.trace({ false, table.unpack(steps) }, name, true).omission
+    fields[#fields + 1] = may_remain and { name = name, is_changed = true } or nil
   end
   return fields[1] and fields or self.fields
 end
@@ -137,9 +144,10 @@ end
 ---@param source_table myco.verify.table
 ---@param source myco.verify.reader
 ---@param omitted table<string, true>? Fields that are not compared.
+---@param filled table<string, any>? The columns that have received a value. See omitted_columns.lua.
 ---@return myco.verify.table
 ---@return myco.verify.transformed_reader
-function M.open(engine, steps, source_table, source, omitted)
+function M.open(engine, steps, source_table, source, omitted, filled)
   local self <const> = setmetatable({
     source = source, batch = source.batch, input = {}, fields = {}, step_names = { "" }, kinds = {}, names = {},
   }, Reader)
@@ -154,7 +162,7 @@ function M.open(engine, steps, source_table, source, omitted)
   end
   specs[#specs + 1] = { "drop", fields = { "_op", "_table" } }
   self.steps = failure.check(engine:steps(specs))
-  if must_discover then self.fields = discover_fields(self) end
+  if must_discover then self.fields = discover_fields(self, steps, filled) end
   for i = #self.fields, 1, -1 do
     if omitted and omitted[self.fields[i].name] then table.remove(self.fields, i) end
   end

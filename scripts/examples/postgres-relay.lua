@@ -61,7 +61,8 @@ return {
     assert(node:ready())
     local state <const> = assert(node.mycel:septum("postgres-relay", { kind = "durable" }))
     task.spawn(function() -- After an error, the node logs it and restarts this script.
-      local key <const> = assert(query("select id from job_outbox_identity"):match "%S+", "job_outbox_identity is empty")
+      local identity <const> = query "select id from job_outbox_identity"
+      local key <const> = assert(identity:match "%S+", "the table job_outbox_identity is empty")
       while true do
         if not relay_batch(state, key) then task.sleep(POLL_INTERVAL) end
       end

@@ -28,6 +28,10 @@ local CLAIM_BATCH <const> = [[
     and not exists (select from job_outbox where batch is not null);
   select coalesce(json_agg(job_outbox order by id), '[]') from job_outbox where batch is not null]]
 
+local READ_IDENTITY <const> = "select id from job_outbox_identity where location = job_outbox_location()"
+local WRONG_LOCATION <const> = "the database was copied or moved: set job_outbox_identity.location to "
+  .. "job_outbox_location(), and in a copy also set its id to gen_random_uuid()"
+
 local DELETE_BATCH <const> = "delete from job_outbox where batch = '%s'"
 
 -- Runs SQL in one transaction, and returns its output once it has committed. Raises an error otherwise.
@@ -61,8 +65,7 @@ return {
     assert(node:ready())
     local state <const> = assert(node.mycel:septum("postgres-relay", { kind = "durable" }))
     task.spawn(function() -- After an error, the node logs it and restarts this script.
-      local identity <const> = query "select id from job_outbox_identity"
-      local key <const> = assert(identity:match "%S+", "the table job_outbox_identity is empty")
+      local key <const> = assert(query(READ_IDENTITY):match "%S+", WRONG_LOCATION)
       while true do
         if not relay_batch(state, key) then task.sleep(POLL_INTERVAL) end
       end

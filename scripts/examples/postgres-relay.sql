@@ -11,5 +11,8 @@ create table job_outbox (
 );
 create index on job_outbox (batch) where batch is not null;
 
--- Distinguishes this table from those of other databases whose relays use the same cluster.
-create table job_outbox_identity as select gen_random_uuid() as id;
+-- `id` distinguishes this table from those of other databases whose relays use the same cluster. `location` detects a
+-- copy of the database, which needs an ID of its own.
+create function job_outbox_location() returns text language sql as
+  $$ select system_identifier || '/' || current_database() from pg_control_system() $$;
+create table job_outbox_identity as select gen_random_uuid() as id, job_outbox_location() as location;

@@ -18,7 +18,7 @@ gate() {
   kill -0 $PPID 2>/dev/null || exit 1
 }
 case "$*" in *delete*) gate before-delete ;; *) gate before-claim ;; esac
-output=$(%s/psql "$@" %s) || exit
+output=$(%s/psql "$@" "$DATABASE_URL") || exit
 case "$output" in *batch*) gate after-claim ;; esac
 printf '%%s\n' "$output"
 ]]
@@ -60,10 +60,10 @@ describe("the PostgreSQL relay example", function()
     for _, name in ipairs(names) do open_gate(name, "before-claim") end
   end
 
-  local function spawn_node(name, schema)
+  local function spawn_node(name, url)
     local path <const> = ("PATH=%s:%s"):format(cluster.folder, os.getenv "PATH")
-    local search_path <const> = "PGOPTIONS=-csearch_path=" .. (schema or "public")
-    cluster:spawn(name, { environment = { path, search_path, ("GATES=%s/%s"):format(cluster.folder, name) } })
+    local gates <const> = ("GATES=%s/%s"):format(cluster.folder, name)
+    cluster:spawn(name, { environment = { path, gates, "DATABASE_URL=" .. (url or database.url) } })
   end
 
   local function kill_and_restart(name, while_down)
@@ -93,7 +93,7 @@ describe("the PostgreSQL relay example", function()
     database:ask(helper.read "scripts/examples/postgres-relay.sql")
     local script <const> = assert(uv.fs_realpath "scripts/examples/postgres-relay.lua")
     cluster = cluster_module.new(NAMES, { expect = 3, args = { "--script", script } })
-    helper.write(cluster.folder .. "/psql", PSQL_WRAPPER:format(database.bin, database.url))
+    helper.write(cluster.folder .. "/psql", PSQL_WRAPPER:format(database.bin))
     assert(uv.fs_chmod(cluster.folder .. "/psql", tonumber("755", 8)))
     for _, name in ipairs(NAMES) do spawn_node(name) end
     for _, name in ipairs(NAMES) do cluster:wait_ready(name) end
@@ -169,26 +169,28 @@ describe("the PostgreSQL relay example", function()
     assert.equal("1\n", cluster:pulse("n1", "count", "postgres-relay").out)
   end)
 
-  it("pushes a row once while another relay serves a second table", function()
-    database:ask("create schema other; set search_path = other;" .. helper.read "scripts/examples/postgres-relay.sql")
+  it("refuses a copy of the database until it has its own identity, and then keeps their batches apart", function()
+    hold_relays(NAMES)
+    database:ask "create database copy template mycorrizal"
+    local copy <const> = setmetatable({ url = database.url:gsub("/[^/]*$", "/copy") }, { __index = database })
     cluster:stop("n3", "sigkill")
-    spawn_node("n3", "other")
-    cluster:wait_ready "n3"
-    hold_relays { "n1" }
+    spawn_node("n3", copy.url)
+    release_relays { "n2", "n3" }
+    helper.wait_until("the refusal", 30, function() return cluster:log("n3"):find "was copied or moved" end)
+    copy:ask "update job_outbox_identity set id = gen_random_uuid(), location = job_outbox_location()"
+
     close_gate("n2", "before-delete")
     database:ask(insert_sql "a")
     wait_at_gate("n2", "before-delete")
-    database:ask "insert into other.job_outbox (queue, data) values ('other', 'b')"
-    helper.wait_until("the second table", 60, function()
-      return database:ask "select count(*) from other.job_outbox" == "0"
-    end)
+    copy:ask "insert into job_outbox (queue, data) values ('other', 'b')"
+    helper.wait_until("the copy's row", 60, function() return copy:ask "select count(*) from job_outbox" == "0" end)
     release_relays { "n1" }
     wait_until_relayed()
     open_gate("n2", "before-delete")
     assert.same({ "a" }, finish_jobs())
+
     kill_and_restart "n3"
-    local other_key <const> = database:ask "select id from other.job_outbox_identity"
-    assert.equal(0, cluster:pulse("n1", "del", "postgres-relay", other_key).status)
+    assert.equal(0, cluster:pulse("n1", "del", "postgres-relay", copy:ask "select id from job_outbox_identity").status)
   end)
 
   it("rejects a row that it could not push", function()

@@ -120,7 +120,9 @@ local function inspect(handle)
   for i, tbl in ipairs(setup.find_tables(handle, true)) do
     local columns <const> = {}
     for n, column in ipairs(tbl.columns) do columns[n] = column.name end
-    tables[i] = { name = tbl.name, from = tbl.sql, columns = columns, keys = tbl.description.key }
+    tables[i] = {
+      name = tbl.name, from = tbl.sql, columns = columns, keys = tbl.description.key, description = tbl.description,
+    }
   end
   return {
     engine = "mysql", session = handle.control, tables = tables,

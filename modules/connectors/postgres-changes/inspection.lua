@@ -1,5 +1,6 @@
 -- Describes the source's tables and positions for `mycorrizal workflow verify`. It changes nothing on the server.
 
+local describe <const> = require "connectors.postgres.describe"
 local initial_copy <const> = require "connectors.postgres-changes.initial_copy"
 local publication <const> = require "connectors.postgres-changes.publication"
 local setup <const> = require "connectors.postgres-changes.setup"
@@ -44,11 +45,15 @@ end
 function M.new(session, options, context)
   local relations, message, code = publication.list_tables(session, options, nil, context)
   if not relations then return nil, message, code end
-  local descriptions = {}
+  local descriptions, oids = {}, {}
+  for i, relation in ipairs(relations) do oids[i] = relation.oid end
+  local schemas
+  schemas, message, code = describe.describe_tables(session, oids, true)
+  if not schemas then return nil, message, code end
   for i, relation in ipairs(relations) do
     descriptions[i] = {
       name = relation.name, from = tables.from_sql(relation), filter = relation.filter,
-      columns = column_names(relation.columns), keys = column_names(relation.keys),
+      columns = column_names(relation.columns), keys = column_names(relation.keys), description = schemas[relation.oid],
     }
   end
   return {

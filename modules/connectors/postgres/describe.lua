@@ -21,7 +21,8 @@ select a.attrelid, a.attname, a.attnotnull, e.typname, e.typtype, n.nspname, m.m
   s.seqrelid::regclass, has_sequence_privilege(s.seqrelid, 'select'),
   (select pg_get_expr(adbin, adrelid) from pg_attrdef
     where adrelid = a.attrelid and adnum = a.attnum and a.attgenerated <> ''),
-  format_type(a.atttypid, a.atttypmod)
+  format_type(a.atttypid, a.atttypmod),
+  e.typname = 'citext' or exists (select from pg_collation where oid = a.attcollation and not collisdeterministic)
 from %s a join pg_type t on t.oid = a.atttypid
   join pg_type b on b.oid = case t.typtype when 'd' then t.typbasetype else t.oid end
   join pg_type e on e.oid = coalesce((select oid from pg_type where oid = b.typelem and typarray = b.oid), b.oid)
@@ -40,7 +41,7 @@ order by a.attrelid, a.attnum]]
 
 -- Stands in for pg_attribute when the table was dropped. A column whose type was also dropped is described as text.
 local STREAMED_COLUMNS_SQL <const> = [[(select 0::oid as attrelid, attnum, attname, attnotnull, false as attisdropped,
-    '' as attgenerated, coalesce(t.oid, 'text'::regtype) as atttypid, atttypmod
+    '' as attgenerated, 0::oid as attcollation, coalesce(t.oid, 'text'::regtype) as atttypid, atttypmod
   from (values %s) v(attnum, attname, attnotnull, type, atttypmod) left join pg_type t on t.oid = v.type::oid)]]
 
 local SEQUENCE_VALUE_SQL <const> = "select %d, last_value::numeric - (not is_called)::int from %s"
@@ -89,7 +90,7 @@ local function describe_column(row)
     column.native = array_type
   end
   column.name, column.not_null = row[2], row[3] == "t" or nil
-  column.generated = row[13] or nil
+  column.generated, column.ignores_case = row[13] or nil, row[15] == "t" or nil
   column.custom = row[14] ~= column.native and not (column.element or column).enum and row[14] or nil
   column.identity = row[11] and column.type == "integer" or nil
   return column

@@ -12,6 +12,7 @@ local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local native <const> = require "mycorrizal.modules.native"
 local pages <const> = require "connectors.sqlite-changes.pages"
+local sql_reader <const> = require "mycorrizal.connector.sql_reader"
 local sqlite_session <const> = require "connectors.sqlite.session"
 local table_errors <const> = require "mycorrizal.connector.table_errors"
 local table_schema <const> = require "mycorrizal.connector.table_schema"
@@ -173,9 +174,11 @@ local function describe_tables(handle)
     local name <const> = part.captured.name
     local columns <const>, message, code = handle.session:columns("select * from " .. sqlite_session.quote_name(name))
     if not columns then return nil, message, code end
+    local described <const>, quote <const> = describe.describe_columns(columns), sqlite_session.quote_name
+    sql_reader.describe_collations(handle.session, quote(name), described, quote)
     handle.schemas = table_schema.with(handle.schemas, name, {
-      engine = "sqlite", table = name, key = {}, source_key = part.captured.keys,
-      columns = describe.describe_columns(columns), is_partial = true,
+      engine = "sqlite", table = name, key = {}, source_key = part.captured.keys, columns = described,
+      is_partial = true,
     })
   end
   return true

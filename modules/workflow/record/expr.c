@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "record/cast.h"
 #include "record/expr_tree.h"
 #include "record/number.h"
 
@@ -27,6 +28,8 @@ struct rec_cell rec_eval_fail(struct rec_expr *expr, const char *format, ...)
 /* Converts a value that is not true, false or null to a boolean, or fails the row. */
 static __attribute__((noinline)) bool coerce_to_bool(struct rec_expr *expr, struct rec_cell value)
 {
+    if (value.type == REC_INTEGER && value.flags & REC_SQL_COLUMN)
+        return !rec_text_equals(rec_cell_text(expr->batch, value), "0");
     if (value.type == REC_STRING && value.flags & REC_UNTYPED) {
         struct myco_slice text = rec_cell_text(expr->batch, value);
         if (text.size == 4 && memcmp(text.data, "true", 4) == 0) return true;
@@ -53,15 +56,51 @@ static struct rec_cell eval_logical(struct rec_expr *expr, const struct rec_node
     return rec_boolean(!short_circuit_value);
 }
 
+/* Returns `other` in the type of the column that it is compared with, if it has such a form. */
+static __attribute__((noinline)) struct rec_cell to_column_type(
+    struct rec_batch *batch, struct rec_cell column, struct rec_cell other)
+{
+    bool is_number = column.type == REC_INTEGER || column.type == REC_DECIMAL;
+    bool is_boolean = column.type == REC_TRUE || column.type == REC_FALSE;
+    if (is_number && (other.type == REC_TRUE || other.type == REC_FALSE))
+        other = rec_copy_string(batch, myco_str(other.type == REC_TRUE ? "1" : "0"));
+    if (other.type != REC_STRING && !(is_boolean && other.type == REC_INTEGER)) return other;
+    const char *type = is_number                 ? "number"
+                       : is_boolean              ? "boolean"
+                       : column.type == REC_UUID ? "uuid"
+                                                 : NULL;
+    other = rec_cell_unescaped(batch, other);
+    if (type) rec_cast_value(batch, &other, rec_cast_find_type(myco_str(type)));
+    if (column.type == REC_BYTES) other.type = REC_BYTES;
+    if (column.type == REC_STRING) other.flags |= REC_SQL_COLUMN;
+    return other;
+}
+
+/* Prepares the operands of a comparison, of which one may be a SQL column. */
+static inline void align_operands(struct rec_batch *batch, struct rec_cell *a, struct rec_cell *b)
+{
+    if (!((a->flags | b->flags) & REC_SQL_COLUMN)) return;
+    if (a->flags & REC_SQL_COLUMN)
+        *b = to_column_type(batch, *a, *b);
+    else
+        *a = to_column_type(batch, *b, *a);
+    *a = rec_unpadded(batch, *a);
+    *b = rec_unpadded(batch, *b);
+}
+
+static bool are_equal(struct rec_batch *batch, struct rec_cell a, struct rec_cell b)
+{
+    if (rec_is_null(a) || rec_is_null(b)) return rec_is_null(a) && rec_is_null(b);
+    align_operands(batch, &a, &b);
+    return rec_cell_equal(batch, a, b);
+}
+
 static struct rec_cell eval_in_operator(struct rec_expr *expr, const struct rec_node *node)
 {
     struct rec_cell value = rec_eval(expr, node->first_child);
     for (uint16_t i = rec_second_operand(expr, node); i && !expr->failed;
-         i = expr->nodes[i].next_sibling) {
-        struct rec_cell element = rec_eval(expr, i);
-        bool both_null = rec_is_null(value) && rec_is_null(element);
-        if (both_null || rec_cell_equal(expr->batch, value, element)) return rec_boolean(true);
-    }
+         i = expr->nodes[i].next_sibling)
+        if (are_equal(expr->batch, value, rec_eval(expr, i))) return rec_boolean(true);
     return rec_boolean(false);
 }
 
@@ -69,15 +108,14 @@ static struct rec_cell eval_equality(struct rec_expr *expr, const struct rec_nod
 {
     struct rec_cell a = rec_eval(expr, node->first_child),
                     b = rec_eval(expr, rec_second_operand(expr, node));
-    bool is_equal = rec_is_null(a) && rec_is_null(b);
-    if (!rec_is_null(a) && !rec_is_null(b)) is_equal = rec_cell_equal(expr->batch, a, b);
-    return rec_boolean(is_equal == (node->op == REC_OP_EQUAL));
+    return rec_boolean(are_equal(expr->batch, a, b) == (node->op == REC_OP_EQUAL));
 }
 
 static struct rec_cell eval_comparison(struct rec_expr *expr, const struct rec_node *node)
 {
     struct rec_cell a = rec_eval(expr, node->first_child),
                     b = rec_eval(expr, rec_second_operand(expr, node));
+    align_operands(expr->batch, &a, &b);
     switch (rec_cell_compare_fast(expr->batch, a, b)) {
     case REC_ORDER_LESS:
         return rec_boolean(node->op == REC_OP_LESS || node->op == REC_OP_LESS_EQUAL);

@@ -16,12 +16,18 @@ static inline struct rec_cell searched_operand(struct rec_expr *expr, uint16_t n
     return rec_cell_as_text(expr->batch, rec_eval(expr, node));
 }
 
-static inline struct rec_cell text_operand(struct rec_expr *expr, uint16_t node)
+/* As in PostgreSQL, only concat() and matches() see the trailing spaces of a char(n) column. */
+static inline struct rec_cell padded_operand(struct rec_expr *expr, uint16_t node)
 {
     struct rec_cell value = rec_eval(expr, node);
     if (value.type == REC_BYTES && !myco_is_utf8(expr->batch->data + value.offset, value.size))
         return rec_eval_fail(expr, "a value has bytes that are not UTF-8 text");
     return rec_cell_as_text(expr->batch, value);
+}
+
+static inline struct rec_cell text_operand(struct rec_expr *expr, uint16_t node)
+{
+    return rec_unpadded(expr->batch, padded_operand(expr, node));
 }
 
 static struct rec_cell convert_case(struct rec_expr *expr, const struct rec_node *node, bool upper)
@@ -69,7 +75,7 @@ static struct rec_cell call_length(struct rec_expr *expr, const struct rec_node 
         while (rec_json_iter_next(&iter)) length.digits.low++;
         return rec_cell_from_number(expr->batch, &length);
     }
-    value = rec_cell_as_text(expr->batch, value);
+    value = rec_cell_as_text(expr->batch, rec_unpadded(expr->batch, value));
     if (rec_is_null(value)) return value;
     length.digits.low = rec_utf8_length(rec_cell_text(expr->batch, value));
     return rec_cell_from_number(expr->batch, &length);
@@ -89,7 +95,7 @@ static inline bool eval_two_strings(struct rec_expr *expr, const struct rec_node
                                      : searched_operand(expr, node->first_child);
     struct rec_cell b = searched_operand(expr, rec_second_operand(expr, node));
     if (rec_is_null(*a) || rec_is_null(b) || expr->batch->failed) return false;
-    *left = rec_cell_text(expr->batch, *a);
+    *left = rec_cell_text(expr->batch, rec_unpadded(expr->batch, *a));
     *right = rec_cell_text(expr->batch, b);
     return true;
 }
@@ -169,7 +175,7 @@ static struct rec_cell call_concat(struct rec_expr *expr, const struct rec_node 
     struct rec_cell joined = {.type = REC_STRING, .flags = REC_DIRTY, .id = REC_NO_ID};
     for (uint16_t i = node->first_child; i && !expr->batch->failed;
          i = expr->nodes[i].next_sibling) {
-        struct rec_cell next = text_operand(expr, i);
+        struct rec_cell next = padded_operand(expr, i);
         if (rec_is_null(next)) continue;
         uint8_t *out = rec_batch_reserve(expr->batch, joined.size + next.size);
         if (!out) return rec_null();

@@ -96,6 +96,18 @@ static inline struct rec_cell rec_eval(struct rec_expr *expr, uint16_t index)
     if (node->op == REC_OP_FIELD) return rec_ref_value(node->ref, expr->batch, expr->row);
     return node->eval(expr, node);
 }
+static inline bool rec_is_padded(const struct rec_cell *value)
+{
+    return value->flags & REC_SQL_COLUMN && value->type == REC_STRING;
+}
+/* Returns a value of a char(n) column without its trailing spaces, and any other unchanged. */
+static inline struct rec_cell rec_unpadded(const struct rec_batch *batch, struct rec_cell value)
+{
+    if (!rec_is_padded(&value)) return value;
+    while (value.size && batch->data[value.offset + value.size - 1] == ' ') value.size--;
+    value.flags = (value.flags & (uint8_t)~REC_SQL_COLUMN) | REC_DIRTY;
+    return value;
+}
 /* Marks the current row as failed, and returns null. */
 struct rec_cell rec_eval_fail(struct rec_expr *expr, const char *format, ...) MYCO_PRINTF(2, 3);
 bool rec_eval_bool(struct rec_expr *expr, uint16_t node);

@@ -22,7 +22,9 @@ static inline __attribute__((always_inline)) bool run_kernel(struct rec_expr *ex
     bool all_evaluated = true;
     for (size_t i = 0, count = group->row_count; i < count; i++) {
         const struct rec_cell *field = rec_field_cursor_get(&cursor, group->rows[i]);
-        if (field && kernel(&node_copy, &constant, batch, field, &values[i])) continue;
+        if (field && !rec_is_padded(field) &&
+            kernel(&node_copy, &constant, batch, field, &values[i]))
+            continue;
         values[i].type = REC_UNEVALUATED;
         all_evaluated = false;
     }

@@ -51,8 +51,10 @@ static void apply_old_values(lua_State *L, struct rec_batch *batch, struct rec_r
             const char *type = rec_extra_type_name(batch, cell);
             lua_pushvalue(L, -1);
             if (types && lua_rawget(L, types) == LUA_TSTRING) type = lua_tostring(L, -1);
+            uint8_t column_flag = cell->flags & REC_SQL_COLUMN;
             rec_cell_assign(cell, value);
             if (type) rec_restore_type(batch, row, name, myco_str(type));
+            cell->flags |= column_flag;
         }
         lua_settop(L, top);
     }

@@ -31,7 +31,8 @@ int myco__batch_mark_sql_column(lua_State *L)
     for (struct rec_row *row = batch->rows; row < batch->rows + batch->row_count; row++) {
         int index = row->flags ? -1 : rec_lookup_find(&lookup, batch, row);
         struct rec_cell *cell = index < 0 ? NULL : &batch->cells[row->first_cell + (uint32_t)index];
-        if (cell && (cell->type != REC_STRING || (has_padded && is_of_tables(L, batch, row, 3))))
+        if (!cell || rec_is_null(*cell)) continue;
+        if (cell->type != REC_STRING || (has_padded && is_of_tables(L, batch, row, 3)))
             cell->flags |= REC_SQL_COLUMN;
     }
     return 0;

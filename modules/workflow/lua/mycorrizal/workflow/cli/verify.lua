@@ -93,9 +93,14 @@ function M.run(file, options)
     destination_count = destination_count + (step.role == "destination" and 1 or 0)
   end
   local findings <const> = { equal = {}, different = {}, paused = {}, unknown = {} }
+  local warned <const> = {}
   local settings <const> = {
     tables = options.tables, is_stopped = data_directory.is_in_use(data_directory.path(plan, options)) == false,
     only_databases = options.is_part_of_finish, timeout_ms = text.duration_ms(options.patience or "30s"),
+    warn = function(message)
+      if not warned[message] then io.stderr:write("mycorrizal: warning: ", text.printable(message), "\n") end
+      warned[message] = true
+    end,
     report = function(result)
       result.event = options.is_part_of_finish and "verified" or nil
       if options.json then print(json.encode(result)) else print_result(result, destination_count > 1) end

@@ -7,6 +7,7 @@ local field_origins <const> = require "mycorrizal.workflow.engine.field_origins"
 local plan <const> = require "mycorrizal.workflow.definition.plan"
 local record <const> = require "mycorrizal.record"
 local replica_paths <const> = require "mycorrizal.workflow.engine.replica_paths"
+local sql_columns <const> = require "mycorrizal.workflow.engine.sql_columns"
 local step_inputs <const> = require "mycorrizal.workflow.engine.step_inputs"
 
 local M <const> = {}
@@ -73,7 +74,7 @@ end
 function M.list(workflow)
   local warnings <const>, definition <const> = {}, workflow.definition
   for _, step in ipairs(workflow.steps) do
-    local message <const> = find_warning(step)
+    local message <const> = find_warning(step) or sql_columns.warning(step)
     local path <const> = definition.content.steps and { "steps", step.index } or { step.index }
     warnings[#warnings + 1] = message and {
       where = definition_load.format_location(definition, table.unpack(path)),

@@ -7,6 +7,7 @@ local custom_steps <const> = require "mycorrizal.workflow.engine.custom_steps"
 local positions <const> = require "mycorrizal.connector.positions"
 local replica_paths <const> = require "mycorrizal.workflow.engine.replica_paths"
 local row_selection <const> = require "mycorrizal.workflow.engine.row_selection"
+local sql_columns <const> = require "mycorrizal.workflow.engine.sql_columns"
 local step_inputs <const> = require "mycorrizal.workflow.engine.step_inputs"
 local unchanged_columns <const> = require "mycorrizal.workflow.engine.unchanged_columns"
 
@@ -37,6 +38,7 @@ local M <const> = {}
 ---@field private run table
 ---@field private step myco.workflow.step
 ---@field private guards myco.workflow.change_guard[]
+---@field private plain_guards myco.workflow.change_guard[] The guards for a batch without change records.
 ---@field private warned table<string, true>
 local Guards <const> = {}
 Guards.__index = Guards
@@ -46,9 +48,9 @@ local function list_guards(step)
   local has_changes <const> = replica_paths.may_receive_operation(step)
     and (replica_paths.keys_after(step) or replica_paths.receives_changes(step))
   for _, new_guard in ipairs(has_changes and {
-    row_selection.keyless_guard, unchanged_columns.guard, change_warnings.guard, row_selection.guard,
+    row_selection.keyless_guard, sql_columns.guard, unchanged_columns.guard, change_warnings.guard, row_selection.guard,
     custom_steps.guard, change_fields.key_guard,
-  } or {}) do
+  } or { sql_columns.guard }) do
     guards[#guards + 1] = new_guard(step)
   end
   guards[#guards + 1] = change_fields.guard(step)
@@ -73,7 +75,9 @@ end
 ---@return myco.workflow.change_guards?
 function M.new(run, step)
   local guards <const> = list_guards(step)
-  return guards[1] and setmetatable({ run = run, step = step, guards = guards, warned = {} }, Guards)
+  return guards[1] and setmetatable({
+    run = run, step = step, guards = guards, plain_guards = { sql_columns.guard(step) }, warned = {},
+  }, Guards)
 end
 
 local function describe(self, batch, range, row, reason)
@@ -108,11 +112,11 @@ end
 ---@return string? message
 ---@return string? code
 function Guards:prepare(batch, range)
-  local sequels <const> = {}
-  if not next(batch:keyed { "_op" }) then return sequels end
+  local sequels <const>, guards <const> = {}, next(batch:keyed { "_op" }) and self.guards or self.plain_guards
+  if not guards[1] then return sequels end
   local pass <const> = new_pass(self, range)
-  for _, guard in ipairs(self.guards) do
-    pass.operations = batch:column "_op"
+  for _, guard in ipairs(guards) do
+    pass.operations = guards == self.guards and batch:column "_op" or {}
     local sequel <const>, problems <const> = guard(batch, pass)
     local ok <const>, message, code = stop_at_first(self, batch, range, problems)
     if not ok then return nil, message, code end

@@ -179,6 +179,8 @@ end
 ---@return string? code
 function M.run(run, source)
   local _ <close> = setmetatable({}, { __close = function() read_ahead_limit.release_memory(source.edges) end })
+  local side <const> = source.step.side
+  if side.driver then source.last_range = { schemas = side.schemas(source.handle) } end -- For the retry of SQL rows.
   local is_ready, err, err_code = run_periodic_work(run, source)
   if not is_ready then return nil, err, err_code end
   while run.status == "running" do

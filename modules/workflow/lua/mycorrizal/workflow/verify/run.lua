@@ -7,7 +7,9 @@ local failure <const> = require "mycorrizal.workflow.verify.failure"
 local loop <const> = require "mycorrizal.io.loop"
 local omitted_columns <const> = require "mycorrizal.connector.omitted_columns"
 local record <const> = require "mycorrizal.record"
+local sql_columns <const> = require "mycorrizal.workflow.engine.sql_columns"
 local table_comparison <const> = require "mycorrizal.workflow.verify.table_comparison"
+local table_schema <const> = require "mycorrizal.connector.table_schema"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local transformed_table <const> = require "mycorrizal.workflow.verify.transformed_table"
@@ -34,6 +36,7 @@ local POLL_DELAY_INITIAL_MS <const>, POLL_MAX_MS <const> = 10, 250
 ---@field timeout_ms number How long to wait for a destination whose positions do not change.
 ---@field only_databases boolean? Omit the destinations that do not apply changes to a database.
 ---@field memory integer? See table_comparison.lua.
+---@field warn fun(message: string)? Receives the reasons why a step can differ from the same query on the source.
 ---@field report fun(result: myco.verify.outcome)
 
 -- Returns the transforms between a source and a destination, or the reason why the two cannot be compared.
@@ -99,8 +102,12 @@ local function open_source_table(endpoints, source_table, omitted)
   local source <const>, engine <const> = endpoints.source, record.engine()
   local reader <const>, message = source.reader.open(source.session, engine:batch(BATCH_BYTES_MAX), source_table)
   failure.check(reader, message or "its columns changed during the comparison")
-  if not endpoints.transforms[1] then return source_table, reader end
-  return transformed_table.open(engine, endpoints.transforms, source_table, reader, omitted, endpoints.filled)
+  if not endpoints.transforms[1] and not omitted then return source_table, reader end
+  for _, columns in ipairs(endpoints.sql_columns) do
+    failure.check(not columns.problems[source_table.name] or nil, columns.problems[source_table.name])
+  end
+  return transformed_table.open(engine, endpoints.transforms, endpoints.sql_columns, source_table, reader, omitted,
+    endpoints.filled)
 end
 
 -- Returns those of the tables whose rows the transforms do not all drop.
@@ -121,11 +128,11 @@ local function open_readers(endpoints, source_table, from_clause, omitted)
   local expected_table <const>, reader <const> = open_source_table(endpoints, source_table, omitted)
   local destination_reader <const>, message, missing_columns = destination.reader.open(destination.session,
     record.engine():batch(BATCH_BYTES_MAX), { from = from_clause, columns = expected_table.columns })
-  local always_null <const> = {}
-  for _, name in ipairs(endpoints.transforms[1] and not omitted and missing_columns or {}) do
-    always_null[name] = not reader:has_rows(name) or nil
+  local excused <const>, is_ignored <const> = {}, destination.step.options.columns == "ignore"
+  for _, name in ipairs(not omitted and missing_columns or {}) do
+    excused[table_schema.field(name)] = is_ignored or endpoints.transforms[1] and not reader:has_rows(name) or nil
   end
-  if next(always_null) then return open_readers(endpoints, source_table, from_clause, always_null) end
+  if next(excused) then return open_readers(endpoints, source_table, from_clause, excused) end
   return expected_table, reader, destination_reader, message, missing_columns
 end
 
@@ -191,12 +198,23 @@ local function has_gap(source, destination)
   return source.has_gap and failure.check(source.has_gap(function() return failure.check(destination:positions()) end))
 end
 
+local function examine_steps(source, transforms, options)
+  local schemas <const>, list <const> = {}, {}
+  for _, source_table in ipairs(source.tables) do schemas[source_table.name] = source_table.description end
+  for i, step in ipairs(transforms or {}) do
+    list[i] = sql_columns.examine(step, source.step, schemas)
+    for _, message in ipairs(options.warn and list[i].warnings or {}) do options.warn(step.name .. ": " .. message) end
+  end
+  return list
+end
+
 local function compare_destination(plan, source, step, tables, options)
   local transforms, skip_reason = find_transforms(source.step, step)
   local opened_destination
   if not skip_reason then opened_destination, skip_reason = databases.open_destination(plan, step) end
   local destination <close> = opened_destination
   local endpoints <const> = { source = source, destination = destination, transforms = transforms }
+  endpoints.sql_columns = examine_steps(source, transforms, options)
   if destination then endpoints.sources = map_targets_to_sources(source, destination) end
   for _, source_table in ipairs(tables) do
     local result, message = nil, skip_reason

@@ -26,6 +26,7 @@ local LOOKUP_KEY_KINDS <const> = { number = true, text = true, padded = true, uu
 ---@field filter string? An SQL condition for the rows that are replicated.
 ---@field columns string[]
 ---@field keys string[]
+---@field description myco.table_schema?
 ---@field problem string? Why the source cannot read the table.
 
 --- What open() in a connector's verify_reader.lua returns.

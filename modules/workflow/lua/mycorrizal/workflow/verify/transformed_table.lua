@@ -4,6 +4,7 @@ local failure <const> = require "mycorrizal.workflow.verify.failure"
 local field_lineage <const> = require "mycorrizal.workflow.engine.field_lineage"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local plan <const> = require "mycorrizal.workflow.definition.plan"
+local sql_columns <const> = require "mycorrizal.workflow.engine.sql_columns"
 local step_effects <const> = require "mycorrizal.workflow.engine.step_effects"
 local step_inputs <const> = require "mycorrizal.workflow.engine.step_inputs"
 local table_schema <const> = require "mycorrizal.connector.table_schema"
@@ -70,6 +71,7 @@ end
 ---@field private input string[] The fields of the source's columns.
 ---@field private steps any
 ---@field private step_names string[]
+---@field private sql_columns myco.workflow.sql_columns[]
 ---@field private fields myco.verify.output_field[]
 ---@field private output string[]? The names of `fields`, once they are complete.
 local Reader <const> = {}
@@ -81,7 +83,11 @@ local function transform(self, count, message)
   local batch <const> = self.batch
   if count == 0 then batch:turn() end
   batch:arrange(self.input, true)
-  self.steps:run(batch)
+  for i, columns in ipairs(self.sql_columns) do
+    self.steps:run(batch, i, i) -- The first of `steps` is an additional one.
+    sql_columns.mark(columns, batch)
+  end
+  self.steps:run(batch, #self.sql_columns + 1)
   local failed <const> = batch:failures()[1]
   if failed then return nil, ("the step %s fails on a row: %s"):format(self.step_names[failed.step], failed.reason) end
   if self.output then batch:arrange(self.output) end
@@ -141,15 +147,17 @@ end
 --- Returns a table and its reader as they are after some steps. It must run inside failure.catch().
 ---@param engine myco.record.engine
 ---@param steps myco.workflow.step[]
+---@param columns myco.workflow.sql_columns[] One for each step.
 ---@param source_table myco.verify.table
 ---@param source myco.verify.reader
 ---@param omitted table<string, true>? Fields that are not compared.
 ---@param filled table<string, any>? The columns that have received a value. See omitted_columns.lua.
 ---@return myco.verify.table
 ---@return myco.verify.transformed_reader
-function M.open(engine, steps, source_table, source, omitted, filled)
+function M.open(engine, steps, columns, source_table, source, omitted, filled)
   local self <const> = setmetatable({
     source = source, batch = source.batch, input = {}, fields = {}, step_names = { "" }, kinds = {}, names = {},
+    sql_columns = columns,
   }, Reader)
   for i, column in ipairs(source_table.columns) do
     self.input[i] = table_schema.field(column)

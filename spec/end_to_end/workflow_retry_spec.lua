@@ -71,6 +71,18 @@ describe("a retried record", function()
     assert.same({ '{"n":1}', '{"n":2}' }, output())
   end)
 
+  it("needs a second request if a program has replied with a list, but not otherwise", function()
+    helper.write(folder .. "/step.py",
+      "import mycorrizal_exec\nmycorrizal_exec.run(lambda row: row.get('list', row))\n")
+    start('{"list":[{"n":1},{"n":0}]}\n{"n":0,"is_single":true}\n', '{ "exec", command = { "python3", "step.py" } }',
+      '{ "compute", fields = { n = "2 / n" } }', OUTPUT)
+    local remaining <const> = retry("0", "2")
+    assert.equal(1, #remaining)
+    assert.matches("may repeat the other elements.*divided by zero", remaining[1].reason)
+    assert.same({}, retry('{"n":1},', ""))
+    assert.same({ '{"n":1,"is_single":true}', '{"n":1}', '{"n":2}' }, output())
+  end)
+
   it("is not a duplicate of itself", function()
     start('{"n":1}\n{"n":2,"bad":true}\n', '{ "deduplicate", by = { "n" } }', FAILS, OUTPUT)
     assert.same({}, retry(',"bad":true', ""))
@@ -128,4 +140,15 @@ describe("a retried record", function()
     assert.same({}, retry("old", "newest"))
     assert.equal("newest", helper.read(folder .. "/out/n1"))
   end)
+
+  for reason, ids in pairs { ["may overwrite a later record"] = { "A-1", "A1" }, ["is outdated"] = { "A1", "A-1" } } do
+    it(("%s if a step rewrites its key in place"):format(reason), function()
+      start(('{"id":"%s","v":"old","bad":true}\n{"id":"%s","v":"new"}\n{"id":"B","v":"other","bad":true}\n')
+        :format(table.unpack(ids)), FAILS, "function(row) row.id = row.id:gsub('-', '') end",
+        '{ "documents", path = "out", name = "id", content = "v" }')
+      local remaining <const> = retry(',"bad":true', "")
+      assert.same({ "new", "other" }, { helper.read(folder .. "/out/A1"), helper.read(folder .. "/out/B") })
+      assert.matches(reason .. ".*a bad record", remaining[1].reason)
+    end)
+  end
 end)

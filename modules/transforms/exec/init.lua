@@ -59,6 +59,8 @@ local function replace_records(handle, batch, records, rows, has_arrays)
     if errors[row] then
       batch:fail(row, ("%s: %s"):format(handle.options.command[1], errors[row]))
       reply_rows[row] = nil
+    elseif reply_rows[row] and reply_rows[row][2] then
+      table.insert(handle.split_lines, batch:origin(row).line)
     end
   end
   if handle.program.is_typed then replies:restore_types() end
@@ -105,7 +107,7 @@ end
 
 local function process_batch(handle, batch)
   local lines, row_numbers = {}, {}
-  handle.new_rows = nil
+  handle.new_rows, handle.split_lines = nil, {}
   local is_typed <const> = handle.program.is_typed
   local records <const>, last_row <const> = batch:sample(1, batch:count())
   local types <const> = is_typed and types_with_decimals(batch, handle.options.declared)
@@ -156,6 +158,7 @@ return {
   open = open_transform,
   pass = process_batch,
   new_rows = function(handle) return handle.new_rows end,
+  split_lines = function(handle) return handle.split_lines end,
   finish = function(handle) return handle.process:finish() end,
   close = function(handle) handle.process:stop() end,
 }

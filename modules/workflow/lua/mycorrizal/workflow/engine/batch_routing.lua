@@ -165,6 +165,7 @@ local function run_steps(node, batch, range, sample_cursor)
   if node.external then
     local ok, message, code = node.external:transform_batch(batch)
     if not ok then return nil, message, code end
+    range.split_lines = node.external:add_split_lines(range.split_lines)
     return true, sample_cursor and samples:after_step(sample_cursor, node.names[1], batch)
   elseif sample_cursor then
     return true, run_steps_with_sampling(node, batch, samples, sample_cursor)

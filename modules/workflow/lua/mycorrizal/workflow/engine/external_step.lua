@@ -4,6 +4,7 @@
 --     open(options, context)   returns a handle, as a connector's open() does
 --     pass(handle, batch)      returns true; after nil, message, code, the same batch is retried
 --     new_rows(handle)         optional: if the last pass() renumbered the rows, the new number of each
+--     split_lines(handle)      optional: the source's text of each record that the last pass() turned into several
 --     finish(handle)           optional last check before close(); nil, message, code fails the run
 --     close(handle)
 
@@ -70,6 +71,18 @@ end
 ---@return table<integer, integer>?
 function ExternalStep:new_rows()
   return self.handle and self.step.transform.new_rows and self.step.transform.new_rows(self.handle)
+end
+
+--- Adds the source's text of the records that the last batch has turned into several to a set, and returns the set.
+---@param lines table<string, true>?
+---@return table<string, true>?
+function ExternalStep:add_split_lines(lines)
+  local split_lines <const> = self.handle and self.step.transform.split_lines
+  for _, line in ipairs(split_lines and split_lines(self.handle) or {}) do
+    lines = lines or {}
+    lines[line] = true
+  end
+  return lines
 end
 
 --- Returns the counters in the same format as the record engine's steps:counts().

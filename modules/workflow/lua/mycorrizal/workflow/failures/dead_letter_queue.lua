@@ -61,7 +61,8 @@ end
 --- Stores failed records. Call it before the position moves past them.
 ---@param store myco.workflow.store
 ---@param workflow string
----@param range { source: string, part: string, from: table, to: table, came_once: boolean? } Identifies the batch.
+---@param range { source: string, part: string, from: table, to: table, came_once: boolean?, split_lines: table? }
+--- Identifies the batch.
 ---@param failures table[] As returned by batch:failures().
 ---@return true?
 ---@return string? message
@@ -77,6 +78,7 @@ function M.add_failures(store, workflow, range, failures)
       number = failure.number, offset = failure.offset, holds = failure.holds, time_ms = time_ms,
       came_once = range.came_once, row_keys = failure.row_keys, is_held = failure.is_held,
       is_outdated = failure.is_outdated, input = range.input,
+      was_split = range.split_lines and range.split_lines[line],
     } }
   end
   local ok, message, code = store.failed:put_many(entries)

@@ -39,7 +39,7 @@ function M.furthest_steps(run, record)
   return by_name
 end
 
---- Returns whether a record has passed a `split`, so that only a part of it may have failed.
+--- Returns whether a record has become several, so that only a part of it may have failed.
 ---@param run table
 ---@param record table
 ---@return boolean
@@ -47,7 +47,7 @@ function M.was_split(run, record)
   for step in pairs(steps_from(run, record, "after")) do
     if step.kind == "split" then return true end
   end
-  return false
+  return record.was_split == true
 end
 
 --- Returns what replaces the steps that use a record's place in the input, which a replayed record no longer has.

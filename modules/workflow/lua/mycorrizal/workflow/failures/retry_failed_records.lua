@@ -26,9 +26,7 @@ local REPLAY_PARTITION <const> = "@again"
 local CHUNK_RECORDS <const> = 128 -- The most failed records that one step marks for replay, discards or replays.
 local REPLAY_BYTES_MAX <const> = 256 * 1024
 
-local UNKNOWN_KEY <const> = "this record may overwrite a later record, because a step makes its key: check the "
-  .. "destination, and then retry it again or discard it. It had failed with: "
-local WAS_SPLIT <const> = "this record may repeat the other elements of its list, which `split` has already passed on: "
+local WAS_SPLIT <const> = "this record may repeat the other elements of its list, which a step has already passed on: "
   .. "remove those with `pulse failed edit`, and then retry it again. It had failed with: "
 local DISCARDED_CHANGE <const> = "a change was discarded, so its table in the destination can now differ from the "
   .. "source, even after later changes of the row. To repair it, copy the table again with `mycorrizal workflow "
@@ -156,7 +154,7 @@ local function update_failure(store, record, failure)
     end
     if not stored then return nil end
     if failure.step then stored.furthest_step = failure.furthest_step end
-    stored.is_warned = failure.is_warned or stored.is_warned
+    stored.is_warned, stored.was_split = failure.is_warned or stored.is_warned, failure.was_split or stored.was_split
     stored.again, stored.attempts = nil, (stored.attempts or 0) + 1
     stored.reason, stored.step, stored.edge = failure.reason, failure.step or stored.step, failure.edge or stored.edge
     stored.holds, stored.is_held = failure.holds or stored.holds, failure.is_held
@@ -189,6 +187,11 @@ local function is_on_the_way(run, failure, edges)
   return false
 end
 
+-- Returns whether a retry omits the checks that a second request overrides.
+local function is_unchecked(source, record)
+  return record.holds ~= nil or record.is_warned or record.step == source.step.name
+end
+
 local function deliver_batch(run, source, batch, records, to)
   local last_range <const>, by_offset <const> = source.last_range or {}, {}
   local furthest_steps <const> = replay_route.furthest_steps(run, records[1])
@@ -198,13 +201,17 @@ local function deliver_batch(run, source, batch, records, to)
     part = REPLAY_PARTITION, to = to, identity = source.step.name, only = replay_route.target_edges(run, records[1]),
     schemas = last_range.schemas, copy_states = last_range.copy_states,
     splits_transaction = last_range.splits_transaction, substitutes = replay_route.substitutes(run, records[1]),
+    checks_keys = not is_unchecked(source, records[1]),
   }
   local ok, message, code = batch_routing.route_batch(source.route, batch, batch_range, function(failures)
     for _, failure in ipairs(failures) do
       local updated, err, err_code = true, nil, nil
       if is_on_the_way(run, failure, batch_range.only) then
+        local record <const> = by_offset[failure.offset] or records[1]
         failure.furthest_step = furthest_steps[failure.step]
-        updated, err, err_code = update_failure(run.store, by_offset[failure.offset] or records[1], failure)
+        failure.was_split = (batch_range.split_lines or {})[failure.line]
+        if failure.is_warned then failure.reason = failure.reason .. record.reason end
+        updated, err, err_code = update_failure(run.store, record, failure)
       end
       if not updated then return nil, err, err_code end
     end
@@ -283,12 +290,8 @@ local function refusal_of(run, source, record)
         .. "the table again with `resync`"
     end
   end
-  if record.row_keys or record.holds or record.is_warned or record.step == source.step.name then return nil end
-  if replay_route.was_split(run, record) then return WAS_SPLIT .. record.reason, true end
-  for edge in pairs(edges) do
-    if row_keys.lacks_key(edge, record) then return UNKNOWN_KEY .. record.reason, true end
-  end
-  return nil
+  if record.row_keys or is_unchecked(source, record) or not replay_route.was_split(run, record) then return nil end
+  return WAS_SPLIT .. record.reason, true
 end
 
 ---@class myco.workflow.replay_group Records that are replayed in one batch.
@@ -305,6 +308,7 @@ local function can_join_group(run, group, record, keys)
   return #group < CHUNK_RECORDS and group.size + #record.record <= REPLAY_BYTES_MAX
     and not group.keys:overlapping(keys)[1]
     and (first.furthest_step or first.step) == (record.furthest_step or record.step)
+    and first.is_warned == record.is_warned and (first.holds == nil) == (record.holds == nil)
     and first.edge == record.edge and deep_equal(first.found, record.found)
     and not (first.record .. record.record):find "[\r\n]"
 end

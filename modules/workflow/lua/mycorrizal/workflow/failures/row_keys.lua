@@ -3,6 +3,7 @@
 
 local core <const> = require "mycorrizal.core"
 local dead_letter_queue <const> = require "mycorrizal.workflow.failures.dead_letter_queue"
+local step_inputs <const> = require "mycorrizal.workflow.engine.step_inputs"
 local table_schema <const> = require "mycorrizal.connector.table_schema"
 
 local M <const> = {}
@@ -12,31 +13,26 @@ local M <const> = {}
 ---@field operation string? The field `_op` of a change record.
 ---@field is_vague boolean? The change may concern any row of its table.
 
--- Returns the name that a field of a step's input has in the source's records.
-local function name_in_source(step, field)
+-- Returns the name that a field of a step's input has in the source's records, and whether a built-in step sets it.
+local function name_in_source(step, field, is_derived)
   local previous <const> = step.after[1]
-  if previous.role ~= "transform" then return field end
+  if previous.role ~= "transform" then return field, is_derived end
   for old_name, new_name in pairs(previous.kind == "rename" and previous.options.fields or {}) do
-    if new_name == field then return name_in_source(previous, old_name) end
+    if new_name == field then return name_in_source(previous, old_name, is_derived) end
   end
-  return name_in_source(previous, field)
+  return name_in_source(previous, field, is_derived or step_inputs.of(previous).derives[field] ~= nil)
 end
 
--- Returns the fields by which a destination replaces what it has stored. The list is empty if it only appends.
+-- Returns the source's fields by which a destination replaces what it has stored. The list is empty if it only appends.
+-- The further results are the destination's name of each, and whether a built-in step sets one.
 local function destination_fields(step)
-  local options <const>, fields <const> = step.options, {}
+  local options <const>, fields <const>, final_names <const>, is_derived = step.options, {}, {}, false
   local key <const> = options.changes ~= nil and (options.key or options.id_field or options.name) or {}
-  for i, field in ipairs(type(key) == "string" and { key } or key) do fields[i] = name_in_source(step, field) end
-  return fields
-end
-
---- Returns whether a destination replaces records by a key that a failed record does not contain.
----@param edge myco.workflow.edge
----@param record { record: string, found: table? }
----@return boolean
-function M.lacks_key(edge, record)
-  return not edge.step.origin and destination_fields(edge.step)[1] ~= nil
-    and not M.of(edge, { to = record }, { { line = record.record } })[1].keys[1]
+  for i, field in ipairs(type(key) == "string" and { key } or key) do
+    fields[i], is_derived = name_in_source(step, field, is_derived)
+    final_names[fields[i]] = field
+  end
+  return fields, final_names, is_derived
 end
 
 --- Returns whether a destination applies change records, instead of storing them as they are.
@@ -103,15 +99,26 @@ function M.of(edge, range, origins)
   end
   local batch <const> = not step.origin and records[1] and dead_letter_queue.parse_records(edge.run.engine, records)
   if not batch or batch:count() + #batch:failures() ~= #records then return result end
-  local read <const>, key_fields <const> = field_reader(batch), destination_fields(step)
+  local read <const>, key_fields <const>, _, is_derived <const> = field_reader(batch), destination_fields(step)
   for row in ipairs(records) do
     if step.options.changes ~= false and read("_op", row) then
       result[row] = keys_of_change(read, row, step, key_fields, range.schemas or {})
-    else
+    elseif not is_derived then
       result[row].keys[1] = row_key("\n", read, row, key_fields, "")
     end
   end
   return result
+end
+
+--- Returns a function that gives the key of an ordinary record as the steps have left it.
+---@param edge myco.workflow.edge
+---@param batch myco.record.batch
+---@return fun(row: integer): string?
+function M.after_steps(edge, batch)
+  if edge.step.origin then return function() end end
+  local read <const>, key_fields <const>, final_names <const> = field_reader(batch), destination_fields(edge.step)
+  local function read_final(field, row) return read(final_names[field], row) end
+  return function(row) return row_key("\n", read_final, row, key_fields, "") end
 end
 
 return M

@@ -18,6 +18,8 @@ M.HELD_BACK = "this record was held back to preserve the order, because an earli
 
 local OUTDATED <const> = "this record is outdated and cannot be retried, because its row was written or read again "
   .. "afterwards. It had failed with: "
+local UNKNOWN_KEY <const> = "this record may overwrite a later record, because a step makes its key: check the "
+  .. "destination, and then retry it again or discard it. It had failed with: "
 local OLD_KEY_REMAINS <const> = "the destination can still have the row under another key: remove it there, or copy "
   .. "the table again with `resync`. The change had failed with: "
 local CANNOT_SKIP <const> = "%s: a %s failed, and cannot be stored for a retry: %s. Correct the step, and start the "
@@ -174,6 +176,23 @@ local function replaces_failed(self, found, line)
   return true
 end
 
+-- Fails the replayed records whose key a step has made or changed, because later records with that key went unnoticed.
+local function refuse_unknown_keys(edge, batch, range, store_failures)
+  local origins <const>, failures <const> = origins_of(batch, {}), {}
+  local final_key <const> = row_keys.after_steps(edge, batch)
+  for i, found in ipairs(row_keys.of(edge, range, origins)) do
+    local record <const> = origins[i]
+    local key <const> = not found.operation and final_key(record.row)
+    if key and key ~= found.keys[1] then
+      record.reason, record.edge, record.is_warned = UNKNOWN_KEY, edge.id, true
+      batch:fail(record.row, record.reason)
+      failures[#failures + 1] = record
+    end
+  end
+  if not failures[1] then return true end
+  return store_failures(failures)
+end
+
 --- Stores the deferred failures of a batch, and marks the records that must wait as failed. Call it before the write.
 ---@param batch myco.record.batch
 ---@param range table
@@ -183,6 +202,7 @@ end
 ---@return string? code
 function RowOrder:admit(batch, range, store_failures)
   local edge <const>, ok, message, code = self.edge, true, nil, nil
+  if range.checks_keys then return refuse_unknown_keys(edge, batch, range, store_failures) end
   if range.only then return true end -- The batch is itself a replay of failed records.
   if not self.seen_parts[range.part] and next(self.failed.keys) then
     ok, message, code = outdate_redelivered(self, range)
@@ -190,6 +210,7 @@ function RowOrder:admit(batch, range, store_failures)
   self.seen_parts[range.part] = true
   if not ok or not range.deferred and not next(self.failed.keys) then return ok, message, code end
   local origins <const>, failures <const>, outdated <const> = origins_of(batch, deferred_failures(batch, range)), {}, {}
+  local final_key <const> = row_keys.after_steps(edge, batch)
   for i, found in ipairs(row_keys.of(edge, range, origins)) do
     local record <const> = origins[i]
     local can_wait <const> = found.operation ~= "truncate" and #record.line <= dead_letter_queue.RECORD_BYTES_MAX
@@ -198,6 +219,7 @@ function RowOrder:admit(batch, range, store_failures)
       return nil, CANNOT_SKIP:format(record.step, what, record.reason), "EINVAL"
     elseif not record.reason and (not found.operation or found.operation == "truncate"
       or not can_wait and replaces_failed(self, found, record.line)) then
+      found.keys[#found.keys + 1] = not found.operation and final_key(record.row) or nil
       take_overlapping(self, found.keys, outdated)
     elseif not record.reason and self.failed:overlapping(found.keys)[1] then
       record.reason, record.step, record.is_held = M.HELD_BACK, edge.step.name, true

@@ -157,6 +157,44 @@ describe("a replica behind steps", function()
     assert.equal("2\n3", to.sqlite:ask "select id from items order by 1")
   end)
 
+  for number, engine in ipairs(ENGINES) do
+    local target <const> = ENGINES[number % 3 + 1]
+    it(("deletes the rows that leave the table of a route, from %s to %s"):format(engine, target), function()
+      local steps <const> = ([[%s, { "route", into = "_table", routes = { "low: id < 9 and n < 3", "high: n < 99" } },
+        { %q, %s }]]):format(source_step(engine), target, address(to, target))
+      from[engine]:ask(random_replica.TABLE)
+      for _, name in ipairs { "low", "high" } do to[target]:ask((random_replica.TABLE:gsub("items", name))) end
+      local body <const> = engine == "postgres"
+        and "(select string_agg(md5(g::text), '') from generate_series(1, 200) g)"
+      for _, changes in ipairs {
+        ("insert into items values (1, 'a', 1, %s), (2, 'b', 2, 'x'), (3, 'c', 3, 'y'), (4, 'd', 4, 'z')")
+          :format(body or "'w'"),
+        "update items set n = 5 - n", "update items set id = 10 where id = 4; delete from items where id in (2, 3)",
+        "update items set status = 'new'", engine == "sqlite" and "delete from items" or "truncate items",
+      } do
+        from[engine]:ask(changes)
+        local result <const> = workflow.run(to.folder, steps)
+        assert.equal(0, result.status, result.err)
+        assert.not_matches("chooses `_table`", result.err)
+        for name, condition in pairs { low = "id < 9 and n < 3", high = "not (id < 9 and n < 3)" } do
+          local select <const> = "select id, status, n, length(body) from %s order by 1"
+          assert.equal(from[engine]:ask(select:format("items where " .. condition)):gsub("\t", "|"),
+            (to[target]:ask(select:format(name)):gsub("\t", "|")))
+        end
+      end
+    end)
+  end
+
+  it("follows a truncate if a step sets `_table`", function()
+    from.postgres:ask(replica_cases.SOURCE)
+    local steps <const> = source_step "postgres" .. [[, { "set", fields = { _table = "other" } },
+      { "sqlite", path = "copy.db", key = "id", create = true }]]
+    workflow.succeed(to.folder, steps)
+    from.postgres:ask "truncate items; insert into items (id) values (7)"
+    workflow.succeed(to.folder, steps)
+    assert.equal("7", to.sqlite:ask "select id from other")
+  end)
+
   it("is different if it has a value for a field that no row has any longer", function()
     from.postgres:ask [[create table items (id int primary key, doc text); insert into items values (1, '{"y":2}')]]
     local steps <const> = source_step "postgres" .. [[, { "parse", field = "doc", as = "json" },

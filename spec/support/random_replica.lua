@@ -110,11 +110,12 @@ local OMISSIONS <const> = {
     { 'clean', fields = { '$field' }, empty = 'drop' }]] },
   { [[{ 'enrich', by = '$status', key = 'status', from = { 'file', path = 'labels.csv' }, fields = { 'label' } },
     { 'rename', fields = { label = '$field' } }]], is_custom = true },
-  { "function(row) row.$field = row.$status == 'open' and 'yes' or nil end", is_custom = true },
+  { [[function(row) row.$field = row.$status == 'open' and 'yes' or nil end,
+    { 'compute', fields = { $field = '$field' } }]], is_custom = true, is_null = true },
 }
 
 local function omission(query, field, kind)
-  query.defaults[field] = kind.is_custom and pick { "'no'", "null" } or "null"
+  query.defaults[field] = kind.is_custom and not kind.is_null and pick { "'no'", "null" } or "null"
   query.is_built_in = query.is_built_in and not kind.is_custom
   query.columns[field] = ("case when status = 'open' then 'yes' else %s end"):format(query.defaults[field])
   return (kind[1]:gsub("%$(%l+)", { field = field, status = query.names.status }))

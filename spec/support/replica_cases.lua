@@ -6,7 +6,8 @@ local OPEN_ROWS <const> = "select id, n from items where status = 'open' order b
 local BY_ID <const> = "id int primary key, mail text, status text, n int"
 local BY_MAIL <const> = "id int, mail varchar(20) primary key, status text, n int"
 local KEEP <const> = '{ "keep", fields = { "id", "n" } }'
-local FLAG <const> = 'function(row) row.flag = row.status == "open" and 1 or nil end'
+local FLAG <const> = [[{ "compute", fields = { flag = "if(status == 'open', '1', '')" } },
+  { "clean", fields = { "flag" }, empty = "drop" }]]
 
 return {
   SOURCE = [[create table items (id int primary key, mail varchar(20), status varchar(10), n int);
@@ -30,6 +31,41 @@ return {
     name = "retains a field that a function sets only for some operations", table = BY_ID .. ", first int",
     steps = 'function(row) if row._op ~= "update" then row.first = row.n end end', changes = "update items set n = 5",
     actual = "select first from replica order by 1", rows = "1\n2\n3", warns = "lacks the field first",
+  },
+  {
+    name = "retains a value that a function has set for an earlier version", table = BY_ID .. ", opened int",
+    steps = 'function(row) if row.status == "open" then row.opened = row.n end end', warns = "lacks the field opened",
+    changes = "update items set status = 'paid'", actual = "select opened from replica where id = 3", rows = "3",
+  },
+  {
+    name = "retains the columns that a function omits because they have not changed", table = BY_ID,
+    steps = [[function(row)
+      for name in pairs(row) do
+        if row._op ~= "copy" and name:find "^[ms]" then row[name] = nil end
+      end
+    end]],
+    changes = "update items set n = 5", query = "select mail, n from items order by 1",
+  },
+  {
+    name = "resets a column whose null a function has removed", table = BY_ID,
+    steps = "function(row) row.mail = row.mail and row.mail:lower() end",
+    changes = "update items set mail = null where id = 1", query = "select count(mail) from items",
+  },
+  {
+    name = "retains what another row of the source has written", steps = FLAG, table = BY_MAIL .. ", flag int",
+    changes = "insert into items values (4, 'a', 'paid', 4); update items set n = 9 where id = 4",
+    actual = "select n, flag from replica where mail = 'a'", rows = "9|1",
+  },
+  {
+    name = "retains what a merged table has written", steps = FLAG, tables = "'items', 'more'",
+    table = BY_ID .. ", flag int", prepare = "update replica set flag = 1",
+    changes = "update items set n = 9 where id = 2", actual = "select flag from replica where n = 9", rows = "1",
+  },
+  {
+    name = "applies the partial rows of an outbox", table = BY_ID .. ", flag int", source = "postgres",
+    steps = FLAG .. ', { "parse", field = "mail", as = "logfmt" }', prepare = "update replica set flag = 1",
+    changes = "insert into items values (4, 'id=1', 'paid', 9)", actual = "select id, flag from replica where n = 9",
+    rows = "1|1", options = "columns = 'ignore'",
   },
   {
     name = "stops instead of appending an update", steps = KEEP, options = "create = true",

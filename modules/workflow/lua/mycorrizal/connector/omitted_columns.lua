@@ -4,7 +4,8 @@
 --
 --     part "\tfills orders"     source { "city": true, "total": "named" }
 --
--- A "named" column counts only as long as a step names it.
+-- A "named" column counts only as long as a step names it. Where the omission may be deliberate, or another row of the
+-- source may have written the value, the column keeps it, with a warning.
 
 local json <const> = require "mycorrizal.json"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
@@ -53,26 +54,33 @@ local function update_filled(handle, adapter, groups)
   return filled
 end
 
--- Returns the indexes of the columns that a group lacks because of a step.
+-- Returns the columns that a group lacks because of a step.
 local function find_omitted(replica, target, group, filled)
   local is_present <const>, omitted <const> = {}, {}
   for _, index in ipairs(group.columns) do is_present[index] = true end
   for index, column in ipairs(target.columns) do
     local omission <const> = not (is_present[index] or column.key or column.is_counter or column.is_identity
       or column.is_computed) and replica:lineage(table_schema.field(column.name)).omission
-    omitted[#omitted + 1] = omission and filled[column.name] and index or nil
+    omitted[#omitted + 1] = omission and filled[column.name] and column or nil
   end
   return omitted
 end
 
-local function select_resets(replica, target, omitted, unchanged)
-  local resets <const> = {}
-  for _, index in ipairs(unchanged and omitted or {}) do
-    local column <const> = target.columns[index]
+-- Returns whether a step has removed a field that it names, and that is null in the source's record.
+local function was_null(replica, batch, row, field)
+  local name <const> = replica:lineage(field).name
+  return name and batch:origin(row).line:find(json.encode(name) .. ":null", 1, true) and replica:mentions(name)
+end
+
+local function select_resets(replica, batch, row, omitted, unchanged, is_mirror)
+  local resets <const> = { names = "" }
+  for _, column in ipairs(unchanged and omitted or {}) do
     local field <const> = table_schema.field(column.name)
-    if not unchanged:find(json.encode(field), 1, true) then
-      local is_unsure <const> = replica:lineage(field).omission == "unsure"
-      if is_unsure then replica.warn(UNSURE:format(field)) else resets[#resets + 1] = column end
+    if unchanged == "" or not unchanged:find(json.encode(field), 1, true) then
+      local is_sure <const> = is_mirror
+        and (replica:lineage(field).omission == "empty" or was_null(replica, batch, row, field))
+      if not is_sure then replica.warn(UNSURE:format(field)) end
+      if is_sure then resets[#resets + 1], resets.names = column, resets.names .. field .. "\0" end
     end
   end
   return resets
@@ -86,15 +94,24 @@ local function unchanged_of(replica, batch, row, columns)
   return operation ~= "delete" and (unchanged or not was_partial and "")
 end
 
--- Appends a group to `result`, divided into runs of rows with the same `_unchanged`.
-local function add_runs(result, replica, adapter, batch, group, omitted, columns)
-  local step <const>, run, run_unchanged = group.what == "move" and 2 or 1, nil, nil
+-- Returns whether a group may replace earlier versions of its rows. Mere inserts can be partial, as in an outbox.
+local function has_updates(range, adapter, group, operations)
+  for number = group.from, group.to do
+    local operation <const> = operations[adapter.rows:row(number)]
+    if not operation or operation == "update" or operation == range.replaces or not range.from then return true end
+  end
+  return false
+end
+
+-- Appends a group to `result`, divided into runs of rows for which `resets_of` returns the same columns.
+local function add_runs(result, adapter, group, resets_of)
+  local step <const>, run = group.what == "move" and 2 or 1, nil
   for number = group.from, group.to, step do
     local row <const> = adapter.rows:row(number)
-    local unchanged <const> = unchanged_of(replica, batch, row, columns)
-    if not run or unchanged ~= run_unchanged then
-      run, run_unchanged = merge_tables(group, { from = number, row = row }), unchanged
-      run.resets, result[#result + 1] = select_resets(replica, adapter.target, omitted, unchanged), run
+    local resets <const> = resets_of(row)
+    if not run or resets.names ~= run.resets.names then
+      run = merge_tables(group, { from = number, row = row, resets = resets })
+      result[#result + 1] = run
     end
     run.to = number + step - 1
   end
@@ -104,8 +121,7 @@ end
 -- whether it has got any.
 local function add_nulls(replica, adapter, batch, group, omitted)
   local nulls <const>, rows <const> = {}, {}
-  for _, index in ipairs(omitted) do
-    local column <const> = adapter.target.columns[index]
+  for _, column in ipairs(omitted) do
     local has_default <const> = (column.default or "null"):lower() ~= "null"
       or column.full_type and not column.null_clause
     nulls[#nulls + 1] = not has_default and table_schema.field(column.name) or nil
@@ -122,25 +138,28 @@ end
 ---@param handle myco.sql_writer.handle
 ---@param adapter myco.table_adapter
 ---@param batch myco.record.batch
----@param groups myco.workflow.tables.group[]
+---@param is_mirror boolean Each row of the table is written by only one row of the source.
 ---@return myco.workflow.tables.group[]|false|nil
 ---@return string? message
 ---@return string? code
-function M.add_resets(handle, adapter, batch, groups)
+function M.add_resets(handle, adapter, batch, is_mirror)
+  local groups <const> = adapter.rows:groups()
   local at <const>, has_key <const> = handle.tables.at, adapter.target.keys[1] ~= nil
   local replica <const>, schemas <const> = at.replica, at.source_range.schemas
   if not has_key and not replica.source_table(schemas, adapter.source).is_keyless then return groups end
   local filled <const>, message, code = update_filled(handle, adapter, groups)
   if not filled then return nil, message, code end
-  local result <const>, has_changed, columns = {}, false, nil
+  local result <const>, has_changed = {}, false
+  local columns <const> = { operations = batch:column "_op", unchanged = batch:column "_unchanged" }
   for _, group in ipairs(groups) do
     local applies <const> = group.what ~= "truncate" and (group.what == "delete") ~= has_key
     local omitted <const> = applies and find_omitted(replica, adapter.target, group, filled) or {}
-    if omitted[1] and has_key then
-      columns = columns or { operations = batch:column "_op", unchanged = batch:column "_unchanged" }
-      add_runs(result, replica, adapter, batch, group, omitted, columns)
+    if omitted[1] and has_key and has_updates(at.source_range, adapter, group, columns.operations) then
+      add_runs(result, adapter, group, function(row)
+        return select_resets(replica, batch, row, omitted, unchanged_of(replica, batch, row, columns), is_mirror)
+      end)
     else
-      has_changed = omitted[1] and add_nulls(replica, adapter, batch, group, omitted) or has_changed
+      has_changed = omitted[1] and not has_key and add_nulls(replica, adapter, batch, group, omitted) or has_changed
       result[#result + 1] = group
     end
   end

@@ -77,7 +77,10 @@ local function is_merged(handle, adapter, schemas)
   return count > 1
 end
 
-local function check_key(handle, adapter, batch)
+---@return myco.workflow.replica_target?
+---@return string? message
+---@return string? code
+local function describe_target(handle, adapter, batch)
   local at <const>, columns <const> = handle.tables.at, {}
   local other_writer <const>, message, code = handle.tables.shadows:find_other_writer(adapter.options.table)
   if other_writer == nil then return nil, message, code end
@@ -92,7 +95,7 @@ local function check_key(handle, adapter, batch)
     target.fields[i], columns[field] = field, column
     target.key[#target.key + 1] = column.key and field or nil
   end
-  return at.replica:check_key(batch, at.source_range, target)
+  return target
 end
 
 -- Returns whether a table can tell the versions of a row apart: by `_time`, or by a column that it fills itself.
@@ -123,6 +126,24 @@ local function check_appended(handle, at, adapter, batch)
   return true
 end
 
+--- Returns whether an adapter has nothing to do, because a `route` has sent only removals to a table that is missing.
+---@param tables myco.workflow.tables
+---@param adapter myco.table_adapter
+---@param batch myco.record.batch
+---@return boolean
+function M.is_unused(tables, adapter, batch)
+  local at <const>, may_skip = tables.at, false
+  for _, finding in ipairs(not adapter.target and at and at.replica and at.replica:findings(at.source_range) or {}) do
+    may_skip = may_skip or finding.skips_missing_tables == true
+  end
+  local operations <const> = may_skip and batch:column "_op" or {}
+  for row, name in pairs(may_skip and batch:column "_table" or {}) do
+    local operation <const> = adapter.batch_tables[name] and operations[row]
+    if operation and operation ~= "delete" and operation ~= "truncate" then return false end
+  end
+  return may_skip and select(4, adapter:load()) == true
+end
+
 --- Checks the rows that an adapter has encoded against its table, and returns their groups. Returns false if the batch
 --- has changed, and must be encoded again.
 ---@param tables myco.workflow.tables
@@ -135,16 +156,22 @@ end
 function M.groups_of(tables, adapter, batch, has_changes)
   local at <const>, handle <const> = tables.at, tables.writer
   if not (at and at.replica and handle) then return adapter.rows:groups() end
+  local target, message, code = false, nil, nil ---@type any, string?, string?
+  if has_changes then target, message, code = describe_target(handle, adapter, batch) end
+  if target == nil then return nil, message, code end
   if adapter.checked_at ~= at then -- A repeated write may find its own rows in the table.
     local count <const> = batch:count()
-    local ok, message, code = check_appended(handle, at, adapter, batch)
-    if ok and has_changes then ok, message, code = check_key(handle, adapter, batch) end
+    local ok
+    ok, message, code = check_appended(handle, at, adapter, batch)
+    if ok and target then ok, message, code = at.replica:check_key(batch, at.source_range, target) end
     if not ok then return nil, message, code end
     adapter.checked_at = at
     if batch:count() ~= count then return false end
   end
   if not at.replica.omits_fields then return adapter.rows:groups() end
-  return omitted_columns.add_resets(handle, adapter, batch, adapter.rows:groups())
+  local is_mirror <const> = target
+    and at.replica:mirrors(target, at.replica.source_table(at.source_range.schemas, adapter.source))
+  return omitted_columns.add_resets(handle, adapter, batch, is_mirror)
 end
 
 return M

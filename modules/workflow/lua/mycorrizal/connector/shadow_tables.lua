@@ -148,7 +148,7 @@ end
 
 -- ── The end of a copy ──
 
-local function combine_states(a, b) return (not a or not b or a == b) and (a or b) or "begun" end
+local function combine_states(a, b) return a and b and a ~= b and "begun" or a or b end
 
 --- Returns the state of the copies into a destination table, or nil if the source does not report one.
 ---@param table_name string
@@ -208,7 +208,11 @@ function Shadows:begin_batch(at)
   for name, shadow in pairs(ok and self.by_table or {}) do
     local state <const> = self:state_of(name, shadow.source)
     if ok and state == "done" then ok, message, code = merge_shadow(self, shadow) end
-    if ok and not state then ok, message, code = discard_shadow(self, shadow) end
+    if ok and not state then
+      self.handle.context.log("warn", ("the source has abandoned the copy of table %s. If the workflow still writes to "
+        .. "that table, it lacks changes: copy it again with `mycorrizal workflow resync`"):format(name))
+      ok, message, code = discard_shadow(self, shadow)
+    end
   end
   local before_copies <const>, copied_tables <const> = self.handle.driver.shadows.before_copies, {}
   for name, state in pairs(self.states) do

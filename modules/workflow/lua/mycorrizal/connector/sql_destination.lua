@@ -280,8 +280,10 @@ local function call_adapters(self, method, batch, in_order)
   self.changes:assign(adapter_indexes, self.at and self.at.replica and self.at.replica.omits_fields)
   local all_rejected = {}
   for i, adapter in ipairs(adapters) do
-    local rejections, message, is_missing
-    rejections, message, code, is_missing = adapter[method](adapter, batch, self.changes, i, in_order)
+    local rejections, message, is_missing = {}, nil, nil
+    if not replica_table.is_unused(self, adapter, batch) then
+      rejections, message, code, is_missing = adapter[method](adapter, batch, self.changes, i, in_order)
+    end
     if not rejections then return self:blame(adapter.source, message, code, is_missing) end
     table.move(rejections, 1, #rejections, #all_rejected + 1, all_rejected)
   end

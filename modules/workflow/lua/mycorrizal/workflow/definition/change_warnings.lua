@@ -8,6 +8,7 @@ local plan <const> = require "mycorrizal.workflow.definition.plan"
 local record <const> = require "mycorrizal.record"
 local replica_paths <const> = require "mycorrizal.workflow.engine.replica_paths"
 local sql_columns <const> = require "mycorrizal.workflow.engine.sql_columns"
+local routed_tables <const> = require "mycorrizal.workflow.engine.routed_tables"
 local step_inputs <const> = require "mycorrizal.workflow.engine.step_inputs"
 
 local M <const> = {}
@@ -26,7 +27,7 @@ local REMOVES_OPERATION <const> = "the step removes the field _op, so the workfl
   .. "Retain the fields _op, _table, _old and _unchanged, or set changes = false on the destination"
 
 local function find_hazard(step, source_table)
-  if not replica_paths.deletes_after(step) then return nil end
+  if not replica_paths.deletes_after(step) or routed_tables.applies(step, source_table) then return nil end
   local table_origin <const> = step_inputs.of(step).derives._table and field_origins.after(step, "_table", source_table)
   if table_origin and table_origin >= field_origins.COLUMN then return custom_steps.CHOOSES_TABLE end
   return not step_inputs.of(step).selects and HAZARDS[step.kind] or nil
@@ -61,10 +62,16 @@ local function try_delete(step)
   return batch:count() == 0 and custom_steps.DROPPED.delete or nil
 end
 
+local function reads_several_tables(source)
+  local tables <const> = source.options.tables
+  return not source.side.tells_changes or type(tables) ~= "table" or #tables ~= 1 or tostring(tables[1]):find "%*"
+end
+
 local function find_warning(step)
   if not replica_paths.passes_records(step) or not replica_paths.receives_changes(step) then return nil end
   if change_fields.loses_deletes(step) then return REMOVES_OPERATION end
   if (step.fn or step.kind == "apply") and replica_paths.deletes_after(step) then return try_delete(step) end
+  if routed_tables.applies(step) and not replica_paths.find_source(step, reads_several_tables) then return nil end
   return find_hazard(step, field_origins.source_table())
 end
 

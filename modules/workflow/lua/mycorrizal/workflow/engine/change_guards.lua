@@ -6,6 +6,7 @@ local change_warnings <const> = require "mycorrizal.workflow.definition.change_w
 local custom_steps <const> = require "mycorrizal.workflow.engine.custom_steps"
 local positions <const> = require "mycorrizal.connector.positions"
 local replica_paths <const> = require "mycorrizal.workflow.engine.replica_paths"
+local routed_tables <const> = require "mycorrizal.workflow.engine.routed_tables"
 local row_selection <const> = require "mycorrizal.workflow.engine.row_selection"
 local sql_columns <const> = require "mycorrizal.workflow.engine.sql_columns"
 local step_inputs <const> = require "mycorrizal.workflow.engine.step_inputs"
@@ -49,7 +50,7 @@ local function list_guards(step)
     and (replica_paths.keys_after(step) or replica_paths.receives_changes(step))
   for _, new_guard in ipairs(has_changes and {
     row_selection.keyless_guard, sql_columns.guard, unchanged_columns.guard, change_warnings.guard, row_selection.guard,
-    custom_steps.guard, change_fields.key_guard,
+    custom_steps.guard, change_fields.key_guard, routed_tables.guard,
   } or { sql_columns.guard }) do
     guards[#guards + 1] = new_guard(step)
   end
@@ -67,6 +68,7 @@ function M.is_needed(step) return list_guards(step)[1] ~= nil end
 ---@return boolean
 function M.needs_output(step)
   return (step_inputs.of(step).selects or step_inputs.is_custom(step)) and M.is_needed(step)
+    or routed_tables.applies(step)
 end
 
 --- Returns the guards of a transform, or nil if it has none.

@@ -28,23 +28,16 @@ local function renamed_to(effect, name)
   end
 end
 
-local function names_operations(step)
-  return step_inputs.mentions(step, "insert") or step_inputs.mentions(step, "update")
-    or step_inputs.mentions(step, "copy")
-end
-
 -- Returns how a step can omit a field. A function that refers to `_unchanged` is trusted to omit it on purpose (false).
-local function find_omission(step, name, has_changes)
+local function find_omission(step, name)
   if not step_inputs.is_custom(step) then
     local may_omit <const> = step_inputs.of(step).derives[name] or step_effects.of(step).is_unknown
       or step.kind == "clean" and step.options.empty == "drop"
     return may_omit and "empty" or nil
   end
-  local is_named <const> = step_inputs.mentions(step, name)
-  if not step.fn and step.kind ~= "apply" then return "unsure" end
-  if not is_named then return step.fn and (has_changes and "empty" or "unsure") end
-  if step_inputs.mentions(step, "_unchanged") then return false end
-  return has_changes and not names_operations(step) and "empty" or "unsure"
+  local is_visible <const> = step_inputs.mentions(step, name) or step_inputs.mentions(step, "pairs")
+  if (step.fn or step.kind == "apply") and not is_visible then return nil end
+  return not step_inputs.mentions(step, "_unchanged") and "unsure"
 end
 
 local function inputs_of(step, fields)
@@ -58,10 +51,10 @@ end
 --- Traces a field.
 ---@param path myco.workflow.step[] A source, and the transforms between it and the destination.
 ---@param field string
----@param has_changes boolean The source delivers change records.
 ---@return myco.workflow.lineage
-function M.trace(path, field, has_changes)
+function M.trace(path, field)
   local lineage <const> = { name = field, inputs = { [field] = true }, outputs = {} } ---@type any
+  local has_function = false -- It can also compute the names of its fields.
   for i = #path, 2, -1 do
     local step <const>, name <const> = path[i], lineage.name
     local effect <const> = step_effects.of(step)
@@ -69,13 +62,15 @@ function M.trace(path, field, has_changes)
     if name and is_removed(effect, name) and not renamed_to(effect, name) then
       lineage.name, lineage.is_removed = nil, lineage.omission == nil
     elseif name then
-      local omission <const> = find_omission(step, name, has_changes)
+      local omission <const> = find_omission(step, name)
       if omission ~= nil and (lineage.omission == nil or lineage.omission == "empty") then
         lineage.omission = omission
       end
+      has_function = has_function or step.fn ~= nil
       lineage.name = not step_inputs.of(step).derives[name] and (renamed_to(effect, name) or name) or nil
     end
   end
+  if lineage.omission == nil and has_function then lineage.omission = "unsure" end
   return lineage
 end
 

@@ -13,6 +13,7 @@ local M <const> = {}
 ---@class myco.workflow.finding
 ---@field step myco.workflow.step
 ---@field makes_deletes boolean? The step has turned updates into deletes.
+---@field skips_missing_tables boolean? The step has sent deletes or truncates to tables that need not exist.
 ---@field lost_operation string? The error message about an update or delete that has lost its `_op`.
 ---@field warning string? The same for a destination that is a log.
 ---@field wrong_old (fun(field: string, tables: table<string, true>?): string?)? Returns the error message about a
@@ -22,15 +23,16 @@ local M <const> = {}
 ---@field path myco.workflow.step[] A source, and the transforms between it and the destination.
 ---@field engine myco.record.engine
 ---@field key string[] The key fields that the destination's options name.
----@field has_changes boolean The source is known to deliver change records.
 ---@field omits_fields boolean? The source sends whole rows, and a step can omit some of their fields.
 ---@field may_change_metadata boolean? A step can change or remove `_op` or `_unchanged`.
 ---@field is_shared boolean The destination has further paths.
 ---@field warn fun(message: string) Logs a warning, once.
 ---@field private lineages table<string, myco.workflow.lineage>
+---@field private mentioned table<string, boolean>
 local ReplicaEdge <const> = {}
 ReplicaEdge.__index = ReplicaEdge
-ReplicaEdge.check_key, ReplicaEdge.source_table = replica_key.check, field_origins.source_table
+ReplicaEdge.check_key, ReplicaEdge.mirrors = replica_key.check, replica_key.mirrors
+ReplicaEdge.source_table = field_origins.source_table
 
 local READS_ROWS <const> = { postgres = true, mysql = true, sqlite = true }
 local OMITS_NOTHING <const> = {
@@ -47,15 +49,15 @@ function M.new(edge, path)
   if not keys or path[1].origin then return nil end
   local warned <const> = {}
   local self <const> = setmetatable({
-    path = path, engine = edge.run.engine, has_changes = replica_paths.delivers_changes(path[1]), lineages = {},
-    key = {}, is_shared = edge.id ~= edge.step.name,
+    path = path, engine = edge.run.engine, lineages = {}, mentioned = {}, key = {},
+    is_shared = edge.id ~= edge.step.name,
     warn = function(message)
       if not warned[message] then edge.run:context(edge.step, {}).log("warn", message) end
       warned[message] = true
     end,
   }, ReplicaEdge)
   for field in pairs(keys) do table.insert(self.key, field) end
-  self.omits_fields = (self.has_changes or READS_ROWS[path[1].kind])
+  self.omits_fields = (replica_paths.delivers_changes(path[1]) or READS_ROWS[path[1].kind])
     and self:has_step(function(step) return not OMITS_NOTHING[step.kind] end)
   self.may_change_metadata = self:mentions "_op" or self:mentions "_unchanged"
     or self:has_step(function(step, inputs) return step.kind == "keep" or inputs.is_opaque end)
@@ -84,7 +86,7 @@ end
 ---@param field string A field that the destination receives.
 ---@return myco.workflow.lineage
 function ReplicaEdge:lineage(field)
-  self.lineages[field] = self.lineages[field] or field_lineage.trace(self.path, field, self.has_changes)
+  self.lineages[field] = self.lineages[field] or field_lineage.trace(self.path, field)
   return self.lineages[field]
 end
 
@@ -102,7 +104,10 @@ end
 ---@param field string
 ---@return boolean
 function ReplicaEdge:mentions(field)
-  return self:has_step(function(step) return step_inputs.mentions(step, field) end)
+  if self.mentioned[field] == nil then
+    self.mentioned[field] = self:has_step(function(step) return step_inputs.mentions(step, field) end)
+  end
+  return self.mentioned[field]
 end
 
 --- Returns the `_op` and the `_table` that a record had in its source, and whether it had `_unchanged`.

@@ -66,6 +66,23 @@ end
 
 local function is_read(replica, field) return replica:has_step(function(_, inputs) return inputs.reads[field] end) end
 
+local function shares_keys(replica, target, relation)
+  return not relation.has_constant and (target.is_shared or target.is_merged and not is_read(replica, "_table"))
+end
+
+--- Returns whether each row of a destination is known to be written by only one row of the source.
+---@param replica myco.workflow.replica_edge
+---@param target myco.workflow.replica_target
+---@param source_table myco.workflow.source_table
+---@return boolean
+function M.mirrors(replica, target, source_table)
+  local may_merge <const> = source_table.has_siblings and replica:has_step(function(_, inputs)
+    return inputs.derives._table
+  end)
+  local relation <const> = source_table.key and not may_merge and relate_keys(replica, target, source_table)
+  return relation and not relation.missing and not shares_keys(replica, target, relation) or false
+end
+
 -- Returns whether the destination has, at the time of each of `deletes`, a row with the same values in `fields`.
 local function find_present(check, fields, deletes, is_exclusive)
   local target <const>, present <const>, holders <const> = check.target, {}, {}
@@ -93,8 +110,7 @@ local function check_deletes(check, source_table, deletes)
   local replica <const>, target <const> = check.replica, check.target
   if not source_table.key then return source_table.is_keyless or replica.warn(UNDESCRIBED) or true end
   local relation <const> = relate_keys(replica, target, source_table)
-  local is_merged <const> = not relation.has_constant
-    and (target.is_shared or target.is_merged and not is_read(replica, "_table"))
+  local is_merged <const> = shares_keys(replica, target, relation)
   local reason <const> = is_merged and MERGED or relation.missing and LACKS:format(relation.missing)
     or relation.changeable and HAS_MORE:format(relation.changeable)
   if not reason then return true end

@@ -4,6 +4,7 @@
 local json <const> = require "mycorrizal.json"
 local replica_edge <const> = require "mycorrizal.workflow.engine.replica_edge"
 local replica_paths <const> = require "mycorrizal.workflow.engine.replica_paths"
+local routed_tables <const> = require "mycorrizal.workflow.engine.routed_tables"
 local row_selection <const> = require "mycorrizal.workflow.engine.row_selection"
 local step_effects <const> = require "mycorrizal.workflow.engine.step_effects"
 local step_inputs <const> = require "mycorrizal.workflow.engine.step_inputs"
@@ -21,7 +22,8 @@ local GONE <const> = "an update omits the unchanged column %s, and the source no
 ---@return boolean
 function M.selects_rows(step)
   local inputs <const> = step_inputs.of(step)
-  for field in pairs(inputs.selects and replica_paths.deletes_after(step) and inputs.reads or {}) do
+  local selects <const> = inputs.selects and replica_paths.deletes_after(step) or routed_tables.applies(step)
+  for field in pairs(selects and inputs.reads or {}) do
     if field ~= "_op" and field ~= "_table" then return true end
   end
   return false

@@ -12,7 +12,7 @@ let browser;
 
 before(async () => {
   browser = await openBrowser();
-  await cluster.startNodes(["n1"]);
+  await cluster.startNodes(["n1"], 'workflows = { published = "any" }');
   await cluster.ask("POST", "/septa", { name: "db", types: "yes", shards: 1 });
 });
 after(() => Promise.all([browser?.close(), cluster.close()]));
@@ -90,5 +90,16 @@ test("a policy's draft names the newer version that it would replace", async () 
   await button("Apply…").click();
   await page.getByText("Version 1 was applied after you began this draft").waitFor();
   await screenshot(page, "policy-replaced");
+  await page.context().close();
+});
+
+test("discarding a failed change shows that its destination may need a repair", async () => {
+  const source = `{ "file", path = "${cluster.write("changes.jsonl", '{"_op":"update","n":0}\n')}" }`;
+  const steps = `${source}, { "compute", fields = { n = "1 / n" } }, { "stream", stream = "changes" }`;
+  await cluster.ask("POST", "/definitions", { path: `changes.lua\nreturn { ${steps} }` });
+  const { page, button } = await visit("failed");
+  await button("Discard…").click();
+  await page.getByRole("button", { name: /^Discard records?$/ }).click();
+  await page.getByRole("dialog").getByText("can now differ from the source").waitFor();
   await page.context().close();
 });

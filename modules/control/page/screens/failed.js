@@ -9,10 +9,19 @@ import { conflictGuard } from "../keys/forms.js";
 import { bytesEditor } from "../parts/bytes.js";
 import { button, empty, facts, headOf, link, unavailable, withCode } from "../parts/controls.js";
 import { changes, fieldsOf, record } from "../parts/code.js";
-import { ask, attempt } from "../parts/dialog.js";
+import { ask, attempt, dialog } from "../parts/dialog.js";
 import { table } from "../parts/table.js";
 import { address } from "../routes.js";
 import { may } from "../session.js";
+
+/**
+ * Discards records. A warning stays until it is closed, because it asks for a repair.
+ * @param {Record<string, unknown>} selection
+ */
+async function discard(selection) {
+  const { warning } = await post("/failed/discard", selection);
+  if (warning) dialog("The destination may need a repair", h("p", null, withCode(`Warning: ${warning}.`)));
+}
 
 /** @typedef {{ workflow: string, step: string, reason: string, general: string, count: number, last_ms: number, daemon?: string, is_kept?: boolean }} Reason */
 /** @typedef {{ key: string, workflow: string, step: string, reason: string, record: import("../bytes.js").Bytes, tag?: string, size?: number, time_ms: number, source?: string, part?: string, number?: number, attempts?: number }} Failed */
@@ -148,7 +157,7 @@ export default function failed({ query, keep, watch }) {
         no: "Cancel",
         yes: "Discard records",
         isDanger: true,
-        act: () => post("/failed/discard", { ...which(each), key: each.workflow, all: true, workflow: undefined }),
+        act: () => discard({ ...which(each), key: each.workflow, all: true, workflow: undefined }),
       },
     );
   }
@@ -239,7 +248,7 @@ export default function failed({ query, keep, watch }) {
           no: "Cancel",
           yes: "Discard record",
           isDanger: true,
-          act: () => post("/failed/discard", { key: row.key, ...keeper }),
+          act: () => discard({ key: row.key, ...keeper }),
         },
       );
     fill(

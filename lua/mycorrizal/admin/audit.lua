@@ -156,11 +156,15 @@ function Audit:sign_in(name, from, allowed)
   self:add({ from = from }, { op = "login", name = name }, false, { code = "EDENIED" })
 end
 
+--- Stops saving the newest hash in the cluster, which a closing node cannot reach.
+function Audit:stop_checkpoints()
+  if self.chain then self.chain:close() end
+end
+
 --- Ends it once all is written.
 ---@param callback fun()
 function Audit:close(callback)
   if not self.file then return callback() end
-  self.chain:close()
   self.file:close(callback)
 end
 

@@ -66,7 +66,7 @@ local LIMIT_S <const> = 30
 ---@field private connections table<table, true>
 ---@field private count integer
 ---@field private tunnels myco.tunnels?
----@field private audit myco.audit?
+---@field audit myco.audit?
 ---@field private stop_detecting fun()? Ends the detection of stalls, which only clients of a TCP port need.
 ---@field private closing boolean?
 local Admin <const> = {}
@@ -337,9 +337,8 @@ function M.start(node, addresses)
   return admin
 end
 
---- Closes listeners and connections, cancels what they asked for, and calls back once the audit log is written.
----@param callback fun()?
-function Admin:close(callback)
+--- Closes listeners and connections, and cancels what they asked for. The audit log stays open.
+function Admin:close()
   self.closing = true
   if self.stop_detecting then self.stop_detecting() end
   for _, listener in ipairs(self.listeners) do listener:close() end
@@ -348,8 +347,7 @@ function Admin:close(callback)
   for _, connection in ipairs(open) do close(connection) end
   if self.node.connection_pool then self.node.connection_pool:close() end
   if self.tunnels then self.tunnels:close() end
-  callback = callback or function() end
-  if self.audit then self.audit:close(callback) else callback() end
+  if self.audit then self.audit:stop_checkpoints() end
 end
 
 return M

@@ -43,7 +43,7 @@ end
 
 -- A client node has no admin server, because it has no directory for the socket and the audit log.
 local function start_admin(self, options)
-  if self.data == "" then return { close = function(_, callback) loop.defer(callback) end } end
+  if self.data == "" then return { close = function() end } end
   return require("mycorrizal.admin").start(self, addresses(options))
 end
 
@@ -84,10 +84,10 @@ return function(handle, options)
     end,
     close = function(callback)
       for _, resource in ipairs(self.resources) do resource:close() end
-      server:close(function()
-        modules.stop(self, function() -- tasks that were cancelled have had their turn by then
-          self.discovery:stop(callback)
-        end)
+      server:close()
+      modules.stop(self, function() -- tasks that were cancelled have had their turn by then, and have been audited
+        if not server.audit then return self.discovery:stop(callback) end
+        server.audit:close(function() self.discovery:stop(callback) end)
       end)
     end,
   }

@@ -134,6 +134,31 @@ describe("changes of PostgreSQL", function()
     assert.matches("--from start to copy the tables again, or --from now to continue without", message, 1, true)
   end
 
+  it("reports a gap if only its positions remain, and then replaces the table", function()
+    server:ask "insert into t values (1, 'a'), (2, 'b')"
+    assert.equal(2, #run { slot = "named" })
+    context.place = nil
+    server:ask "delete from t where id = 2"
+    refused("the workflow's data directory was lost", { slot = "named" })
+    context.positions, context.start = {}, "start"
+    assert.same({ '{"_op":"truncate","_table":"public.t"}', '{"_op":"copy","_table":"public.t","id":1,"name":"a"}' },
+      run { slot = "named" })
+  end)
+
+  it("resumes if only its positions remain, unless it has copied a table", function()
+    local options <const> = { slot = "named", copy = false }
+    assert.same({}, run(options))
+    for id = 1, 2 do
+      server:ask(("insert into t values (%d, 'a')"):format(id))
+      assert.same({ ('{"_op":"insert","_table":"public.t","id":%d,"name":"a"}'):format(id) }, run(options))
+      context.place = nil
+    end
+    context.resync = { "public.t" }
+    assert.equal(3, #run(options))
+    context.place = nil
+    refused("the workflow's data directory was lost", options)
+  end)
+
   it("names a gap, and goes on when somebody has decided", function()
     server:ask [[insert into t values (1, 'a')]]
     assert.equal(1, #run())

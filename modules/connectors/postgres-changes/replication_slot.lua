@@ -235,7 +235,17 @@ end
 ---@return string? code
 function M.create_or_resume(session, options, context, position, system, relations)
   local state = stored_state.load(context) -- Changes to this copy take effect only when it is stored.
+  local is_state_missing <const> = not (state and state.begin)
   if not state or context.start then state = stored_state.new(context, options, state) end
+  if is_state_missing and context.start == "start" then -- It may be lost, so the destinations may have old rows.
+    for _, relation in ipairs(relations) do state.earlier[relation.name] = true end
+  elseif is_state_missing and position then
+    for _, part_position in pairs(context.positions) do -- Any other part is a copy.
+      if options.copy or part_position ~= position then
+        return M.gap_error("the workflow's data directory was lost, with its record of the tables and their copies")
+      end
+    end
+  end
   position = position or state.begin
   local old_tables = state.tables
   local log = matched_tables.forget_missing(state, relations, context)
@@ -255,6 +265,7 @@ function M.create_or_resume(session, options, context, position, system, relatio
   end
   if not ok then return nil, message, code end
   if position then
+    state.begin = state.begin or position
     if has_changed then ok, message, code = context.remember(state) end
   elseif options.slot and not state.making and not context.start then
     ok, message, code = use_existing_slot(session, context, state, system)

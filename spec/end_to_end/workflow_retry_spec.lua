@@ -83,6 +83,18 @@ describe("a retried record", function()
     assert.same({ '{"n":1,"is_single":true}', '{"n":1}', '{"n":2}' }, output())
   end)
 
+  for kind, options in pairs {
+    enrich = 'by = "n", from = { "file", path = "lookup.csv" }', exec = 'command = { "cat" }',
+  } do
+    it(("passes only once through the steps before `%s`"):format(kind), function()
+      helper.write(folder .. "/lookup.csv", "n,name\n7,seven\n")
+      start('{"n":1,"bad":true}\n', '{ "compute", fields = { n = "n + 1" } }', ("{ %q, %s }"):format(kind, options),
+        FAILS, OUTPUT)
+      assert.same({}, retry(',"bad":true', ""))
+      assert.same({ '{"n":2}' }, output())
+    end)
+  end
+
   it("is not a duplicate of itself", function()
     start('{"n":1}\n{"n":2,"bad":true}\n', '{ "deduplicate", by = { "n" } }', FAILS, OUTPUT)
     assert.same({}, retry(',"bad":true', ""))

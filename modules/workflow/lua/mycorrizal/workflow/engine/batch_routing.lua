@@ -18,6 +18,7 @@ local M <const> = {}
 ---@field external myco.workflow.external_step? Set if the node is a single step that runs outside the record engine.
 ---@field changes myco.workflow.change_guards? Keeps change records correct around the first step.
 ---@field names string[] The names of the steps.
+---@field is_source boolean?
 ---@field edge myco.workflow.edge?
 ---@field next myco.workflow.node[]
 
@@ -128,7 +129,7 @@ end
 function M.build_tree(run, source)
   local children, message, code = build_child_route_nodes(run, "", { source })
   if not children then return nil, message, code end
-  return { next = children, names = { [0] = source.name } }
+  return { is_source = true, next = children, names = { [0] = source.name } }
 end
 
 --- Calls fn(edge) for each edge, which is one path to a destination, in a routing tree.
@@ -200,7 +201,7 @@ end
 ---@return string? code
 function M.route_batch(node, batch, range, store_failures, known_count, sample_cursor)
   local ok, message, code = true, nil, nil
-  if node.names[0] then batch:save_originals() end -- This is the source, from which a failed record is retried.
+  if node.is_source then batch:save_originals() end -- A failed record is retried from here.
   local sequels
   if node.changes then sequels, message, code = node.changes:prepare(batch, range) end
   if message then return nil, message, code end

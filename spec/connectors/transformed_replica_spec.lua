@@ -38,9 +38,9 @@ describe("a replica behind steps", function()
     return ("url = %q"):format(databases[engine].url)
   end
 
-  local function source_step(engine, tables)
+  local function source_step(engine, tables, options)
     return ("{ '%s-changes', name = 'source', %s, tables = { %s }, %s }"):format(
-      engine, address(from, engine), tables or "'items'", engine == "sqlite" and "triggers = true" or "")
+      engine, address(from, engine), tables or "'items'", options or engine == "sqlite" and "triggers = true" or "")
   end
 
   local function verify(...) return helper.run { "workflow", "verify", to.folder .. "/flow.lua", ... } end
@@ -125,8 +125,10 @@ describe("a replica behind steps", function()
     it(("%s, from %s to %s"):format(case.name, engine, target), function()
       from[engine]:ask(replica_cases.SOURCE)
       if case.table then to[target]:ask(("create table replica (%s)"):format(case.table)) end
+      helper.write(to.folder .. "/flags.csv", "status,flag\nopen,1\n")
+      local source <const> = source_step(engine, case.tables, case.source_options)
       local steps <const> = ("%s, %s, { %q, table = 'replica', %s, %s }"):format(
-        source_step(engine, case.tables), case.steps or "{ 'trim' }", target, address(to, target), case.options or "")
+        source, case.steps or "{ 'trim' }", target, address(to, target), case.options or "")
       workflow.succeed(to.folder, steps)
       if case.prepare then to[target]:ask(case.prepare) end
       local actual_sql <const> = case.actual or case.query:gsub(" from .*", " from replica order by 1")

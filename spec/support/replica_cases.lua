@@ -8,6 +8,8 @@ local BY_MAIL <const> = "id int, mail varchar(20) primary key, status text, n in
 local KEEP <const> = '{ "keep", fields = { "id", "n" } }'
 local FLAG <const> = [[{ "compute", fields = { flag = "if(status == 'open', '1', '')" } },
   { "clean", fields = { "flag" }, empty = "drop" }]]
+local LOOKUP <const> = '{ "enrich", by = "status", from = { "file", path = "flags.csv" }, fields = { "flag" } }'
+local PRELOAD <const> = "insert into replica values (1, 'a', 'open', 1, 1)"
 
 return {
   SOURCE = [[create table items (id int primary key, mail varchar(20), status varchar(10), n int);
@@ -140,5 +142,28 @@ return {
     table = "origin varchar(99), id int, mail text, status text, n int, primary key (origin, id)",
     changes = "update items set status = 'paid' where id < 3; update items set n = 9",
     actual = "select id, n from replica order by 1", rows = "2|20\n3|9",
+  },
+  {
+    name = "retains the values of a row whose delete has become an update before a lookup",
+    steps = 'function(row) if row._op == "delete" then row._op = "update" end end, ' .. LOOKUP,
+    table = BY_ID .. ", flag int", changes = "delete from items where id = 1",
+    actual = "select n, flag from replica where id = 1", rows = "1|1",
+  },
+  {
+    name = "resets a field of a lookup in a preloaded table", table = BY_ID .. ", flag int", steps = LOOKUP,
+    source_options = "copy = false", prepare = PRELOAD, changes = "update items set status = 'paid' where id = 1",
+    actual = "select count(flag) from replica", rows = "0",
+  },
+  {
+    name = "resets a source's column that a step omits in a preloaded table", table = BY_ID .. ", note int",
+    steps = '{ "clean", empty = "drop" }', source_options = "copy = false", prepare = PRELOAD,
+    changes = "update items set mail = '' where id = 1", actual = "select count(mail), count(note) from replica",
+    rows = "0|1",
+  },
+  {
+    name = "warns of a source's column that a function omits in a preloaded table", table = BY_ID .. ", note int",
+    steps = "function(row) row.mail = nil end", source_options = "copy = false", prepare = PRELOAD,
+    changes = "update items set mail = null where id = 1", actual = "select mail from replica", rows = "a",
+    warns = "lacks the field mail",
   },
 }

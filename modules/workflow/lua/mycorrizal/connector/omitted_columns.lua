@@ -54,14 +54,17 @@ local function update_filled(handle, adapter, groups)
   return filled
 end
 
--- Returns the columns that a group lacks because of a step.
-local function find_omitted(replica, target, group, filled)
+-- Returns the columns that a group lacks because of a step. The note is incomplete if the table was loaded by other
+-- means, so the source's columns and the results of built-in steps count too.
+local function find_omitted(replica, target, group, source_columns)
   local is_present <const>, omitted <const> = {}, {}
   for _, index in ipairs(group.columns) do is_present[index] = true end
   for index, column in ipairs(target.columns) do
-    local omission <const> = not (is_present[index] or column.key or column.is_counter or column.is_identity
-      or column.is_computed) and replica:lineage(table_schema.field(column.name)).omission
-    omitted[#omitted + 1] = omission and filled[column.name] and column or nil
+    local lineage <const> = not (is_present[index] or column.key or column.is_counter or column.is_identity
+      or column.is_computed) and replica:lineage(table_schema.field(column.name)) or {}
+    local is_ours <const> = target.filled[column.name]
+      or target.keys[1] and (lineage.is_assigned or source_columns[lineage.name])
+    omitted[#omitted + 1] = lineage.omission and is_ours and column or nil
   end
   return omitted
 end
@@ -72,13 +75,13 @@ local function was_null(replica, batch, row, field)
   return name and batch:origin(row).line:find(json.encode(name) .. ":null", 1, true) and replica:mentions(name)
 end
 
-local function select_resets(replica, batch, row, omitted, unchanged, is_mirror)
+local function select_resets(replica, batch, row, omitted, unchanged, is_mirror, filled)
   local resets <const> = { names = "" }
   for _, column in ipairs(unchanged and omitted or {}) do
     local field <const> = table_schema.field(column.name)
     if unchanged == "" or not unchanged:find(json.encode(field), 1, true) then
       local is_sure <const> = is_mirror
-        and (replica:lineage(field).omission == "empty" or was_null(replica, batch, row, field))
+        and (replica:lineage(field).omission == "empty" or filled[column.name] and was_null(replica, batch, row, field))
       if not is_sure then replica.warn(UNSURE:format(field)) end
       if is_sure then resets[#resets + 1], resets.names = column, resets.names .. field .. "\0" end
     end
@@ -146,17 +149,19 @@ function M.add_resets(handle, adapter, batch, is_mirror)
   local groups <const> = adapter.rows:groups()
   local at <const>, has_key <const> = handle.tables.at, adapter.target.keys[1] ~= nil
   local replica <const>, schemas <const> = at.replica, at.source_range.schemas
-  if not has_key and not replica.source_table(schemas, adapter.source).is_keyless then return groups end
+  local source_table <const> = replica.source_table(schemas, adapter.source)
+  if not has_key and not source_table.is_keyless then return groups end
   local filled <const>, message, code = update_filled(handle, adapter, groups)
   if not filled then return nil, message, code end
   local result <const>, has_changed = {}, false
   local columns <const> = { operations = batch:column "_op", unchanged = batch:column "_unchanged" }
   for _, group in ipairs(groups) do
     local applies <const> = group.what ~= "truncate" and (group.what == "delete") ~= has_key
-    local omitted <const> = applies and find_omitted(replica, adapter.target, group, filled) or {}
+    local omitted <const> = applies and find_omitted(replica, adapter.target, group, source_table.columns) or {}
     if omitted[1] and has_key and has_updates(at.source_range, adapter, group, columns.operations) then
       add_runs(result, adapter, group, function(row)
-        return select_resets(replica, batch, row, omitted, unchanged_of(replica, batch, row, columns), is_mirror)
+        local unchanged <const> = unchanged_of(replica, batch, row, columns)
+        return select_resets(replica, batch, row, omitted, unchanged, is_mirror, filled)
       end)
     else
       has_changed = omitted[1] and not has_key and add_nulls(replica, adapter, batch, group, omitted) or has_changed

@@ -14,6 +14,7 @@ local M <const> = {}
 ---@field inputs table<string, true> The source's fields that it is made from, as far as the steps' options tell.
 ---@field outputs table<myco.workflow.step, table<string, true>> The same for the output of each step.
 ---@field is_removed boolean? No record has the field.
+---@field is_assigned boolean? A built-in step sets the field.
 ---@field omission myco.workflow.omission?
 
 local function is_removed(effect, name)
@@ -67,7 +68,8 @@ function M.trace(path, field)
         lineage.omission = omission
       end
       has_function = has_function or step.fn ~= nil
-      lineage.name = not step_inputs.of(step).derives[name] and (renamed_to(effect, name) or name) or nil
+      lineage.is_assigned = step_inputs.of(step).derives[name] ~= nil
+      lineage.name = not lineage.is_assigned and (renamed_to(effect, name) or name) or nil
     end
   end
   if lineage.omission == nil and has_function then lineage.omission = "unsure" end

@@ -119,7 +119,7 @@ static void take_spare_jobs(void *data)
 {
     struct myco_worker *worker = data;
     struct myco *node = worker->handle.node;
-    if (worker->short_job_count < SHORT_JOBS_MIN || node->is_closing) return;
+    if (worker->short_job_count < SHORT_JOBS_MIN || node->is_closing || !node->core) return;
     if (!myco_state_feature(node->core->state, MYCO_FEATURE_JOB_LIMITS)) return;
     worker->wants_spare_jobs = true;
     for (; worker->spare_count < SPARE_JOBS_MAX; worker->spare_count++) {

@@ -295,7 +295,8 @@ end
 -- A query over several directories takes its types from the first one, and may round the values of the others.
 local function warn_of_conflict(series, name)
   local prefix <const>, first = name:match "^[^/]*/", nil
-  for other in pairs(prefix and merge_tables(series.saved, series.groups) or {}) do
+  local groups <const> = prefix and merge_tables(series.saved, series.groups) or {} ---@type table<string, any>
+  for other in pairs(groups) do
     if other ~= name and other:match "^[^/]*/" == prefix and (not first or other < first) then first = other end
   end
   local column <const> = first

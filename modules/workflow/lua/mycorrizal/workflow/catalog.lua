@@ -101,6 +101,7 @@ local M <const> = {}
 ---@field open (fun(options: table, context: table): any, string?, string?)? See engine/external_step.lua.
 ---@field pass (fun(handle: any, batch: myco.record.batch): true?, string?, string?)?
 ---@field new_rows (fun(handle: any): table<integer, integer>?)?
+---@field split_lines (fun(handle: any): string[]?)?
 ---@field finish (fun(handle: any): true?, string?, string?)? Called before close(); it can still report an error.
 ---@field check (fun(options: table): string?)? Returns an error message if the options are invalid.
 ---@field gathers myco.workflow.aggregator? Replaces open() and pass(). See engine/aggregating_step.lua.

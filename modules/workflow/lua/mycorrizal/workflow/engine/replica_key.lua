@@ -114,7 +114,7 @@ local function check_deletes(check, source_table, deletes)
   local reason <const> = is_merged and MERGED or relation.missing and LACKS:format(relation.missing)
     or relation.changeable and HAS_MORE:format(relation.changeable)
   if not reason then return true end
-  local is_exact = not is_merged and not relation.changeable
+  local is_exact = not is_merged and not relation.changeable ---@type boolean?
   local present, message, code = find_present(check, relation.source_key, deletes, is_exact)
   if present == false and is_exact and is_read(replica, relation.missing) then return true end -- It selects one value.
   if present == false then present, message, code, is_exact = find_present(check, target.key, deletes) end

@@ -61,7 +61,7 @@ end
 --- Stores failed records. Call it before the position moves past them.
 ---@param store myco.workflow.store
 ---@param workflow string
----@param range { source: string, part: string, from: table, to: table, came_once: boolean?, split_lines: table? }
+---@param range { source: string, part: string, from: table, to: table, came_once: boolean?, [string]: any }
 --- Identifies the batch.
 ---@param failures table[] As returned by batch:failures().
 ---@return true?

@@ -128,9 +128,9 @@ local function discover_fields(self, steps, filled)
       known[name] = false
     end
   end
+  local path <const> = { false, table.unpack(steps) } ---@type any[] The source comes first, and is not read.
   for name, how in pairs(fields[1] and filled or {}) do
-    local may_remain <const> = known[name] == nil and how == true
-      and field_lineage.trace({ false, table.unpack(steps) }, name, true).omission
+    local may_remain <const> = known[name] == nil and how == true and field_lineage.trace(path, name).omission
     fields[#fields + 1] = may_remain and { name = name, is_changed = true } or nil
   end
   return fields[1] and fields or self.fields

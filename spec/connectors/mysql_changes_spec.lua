@@ -247,6 +247,8 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
     finally(function() inspection.session:close() end)
     server:ask "insert into t values (41)"
     local mark <const> = assert(inspection.mark(inspection.session))
+    assert.equal("id", inspection.tables[2].description.columns[1].name)
+    inspection.tables[2].description = nil
     assert.same({ name = "mycorrizal.t", from = "`mycorrizal`.`t`", columns = { "id" }, keys = { "id" } },
       inspection.tables[2])
     assert.is_false(inspection.has_passed(source.context.positions, mark))

@@ -316,6 +316,10 @@ describe("postgres-changes with a whole database", function()
     local options = { tables = { "public.*" }, url = server.url, patience = 20, copy = true }
     local inspection = assert(source.side.inspect(options, source.context))
     finally(function() inspection.session:close() end)
+    for _, found in ipairs(inspection.tables) do
+      assert.equal(#found.columns, #found.description.columns)
+      found.description = nil
+    end
     assert.same({
       { name = "public.k", from = "only public.k", columns = { "id" }, keys = {} },
       { name = "public.t", from = "only public.t", columns = { "id", "name" }, keys = { "id" } },

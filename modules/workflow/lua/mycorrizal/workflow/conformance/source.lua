@@ -202,11 +202,19 @@ local function check_does_not_block(fixture)
   return common.watch_for_blocking(function() read_all(fixture) end)
 end
 
+-- Skips empty batches, which only advance a position, and which the source may have prepared earlier.
+local function read_records(test_driver)
+  while true do
+    local batch <const>, message <const>, code <const> = test_driver.side.read(test_driver.handle)
+    if not batch or batch:count() > 0 then return batch, message, code end
+  end
+end
+
 local function check_waits_while_offline(fixture)
   fixture.feed(1, 5)
   local test_driver = open_test_driver(fixture):read_until(5)
   fixture.away()
-  local read_task = task.spawn(test_driver.side.read, test_driver.handle)
+  local read_task = task.spawn(read_records, test_driver)
   local batch, message, code = task.deadline(2, function() return read_task:join() end)
   expect(not batch, "read() returned records while the external system was unreachable")
   expect(code and code ~= "EINVAL", "expected a retryable error while the external system was unreachable, but got: %s",

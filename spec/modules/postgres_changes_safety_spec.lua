@@ -126,7 +126,7 @@ describe("postgres-changes", function()
   it("begins a new copy after a gap with a truncate, also if it is interrupted", function()
     server:ask "insert into t values (1, 'a'), (2, 'b')"
     source.context.start = "start"
-    assert.equal(3, #source:run()) -- A truncate and two rows.
+    assert.equal(2, #source:run())
     server:drop_slots()
     server:ask "delete from t where id = 1"
     source.context.positions = {}

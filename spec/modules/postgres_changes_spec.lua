@@ -145,6 +145,15 @@ describe("changes of PostgreSQL", function()
       run { slot = "named" })
   end)
 
+  it("sends no truncate in its first run with --from start, but does if its publication remains", function()
+    server:ask "insert into t values (1, 'a')"
+    context.start = "start"
+    assert.same({ '{"_op":"copy","_table":"public.t","id":1,"name":"a"}' }, run())
+    server:drop_slots()
+    context.place, context.positions, context.start, context.home = nil, {}, "start", "another"
+    assert.equal('{"_op":"truncate","_table":"public.t"}', run()[1])
+  end)
+
   it("resumes if only its positions remain, unless it has copied a table", function()
     local options <const> = { slot = "named", copy = false }
     assert.same({}, run(options))

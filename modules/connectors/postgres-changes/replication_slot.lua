@@ -223,6 +223,17 @@ local function filter_published_tables(state, relations)
   return published_tables
 end
 
+local EARLIER_RUN_SQL <const> = [[select name from (select pubname::text as name from pg_publication
+  union all select slot_name from pg_replication_slots where database = current_database()) names where name ~ %s]]
+
+-- Returns whether the database has a slot or publication from a run whose state is lost. Destinations may then have old
+-- rows. Before a workflow's first run, their rows are from elsewhere and must remain.
+local function has_run_before(session, options, context)
+  local pattern <const> = ("^%s$"):format(options.slot or stored_state.slot_prefix(context) .. ".{8}")
+  local rows <const>, message, code = session:query(EARLIER_RUN_SQL:format(session:quote_text(pattern)))
+  return rows and rows[1] ~= nil, message, code
+end
+
 --- Creates the publication and the slot, or checks that the source can resume. Returns the state and the position.
 ---@param session connectors.postgres.session
 ---@param options table
@@ -237,8 +248,10 @@ function M.create_or_resume(session, options, context, position, system, relatio
   local state = stored_state.load(context) -- Changes to this copy take effect only when it is stored.
   local is_state_missing <const> = not (state and state.begin)
   if not state or context.start then state = stored_state.new(context, options, state) end
-  if is_state_missing and context.start == "start" then -- It may be lost, so the destinations may have old rows.
-    for _, relation in ipairs(relations) do state.earlier[relation.name] = true end
+  if not context.place and context.start == "start" then
+    local has_run <const>, message, code = has_run_before(session, options, context)
+    if has_run == nil then return nil, message, code end
+    for _, relation in ipairs(has_run and relations or {}) do state.earlier[relation.name] = true end
   elseif is_state_missing and position then
     for _, part_position in pairs(context.positions) do -- Any other part is a copy.
       if options.copy or part_position ~= position then

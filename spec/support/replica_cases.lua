@@ -166,4 +166,23 @@ return {
     changes = "update items set mail = null where id = 1", actual = "select mail from replica", rows = "a",
     warns = "lacks the field mail",
   },
+  {
+    name = "retains what an earlier row of an outbox has written", table = BY_ID .. ", flag int", source = "sqlite",
+    steps = '{ "parse", field = "mail", as = "logfmt" }', rows = "1|7",
+    changes = "insert into items values (4, 'id=1 flag=7', 'paid', 8), (5, 'id=1', 'paid', 9)",
+    actual = "select id, flag from replica where n = 9", options = "columns = 'ignore'",
+  },
+  {
+    name = "retains it when a row of the outbox is updated", table = BY_ID .. ", flag int", source = "postgres",
+    steps = '{ "parse", field = "mail", as = "logfmt" }', rows = "1|7",
+    changes = "insert into items values (4, 'id=1 flag=7', 'paid', 8), (5, 'id=1', 'paid', 8); "
+      .. "update items set n = 9 where id = 5",
+    actual = "select id, flag from replica where n = 9", options = "columns = 'ignore'",
+  },
+  {
+    name = "resets a parsed field if the text repeats the key", table = BY_ID .. ", flag int", source = "sqlite",
+    steps = '{ "parse", field = "mail", as = "logfmt" }', prepare = "update replica set flag = 1", rows = "1|0\n2|7",
+    changes = "update items set mail = 'id=1' where id = 1; update items set mail = 'id=2 flag=7' where id = 2",
+    actual = "select id, coalesce(flag, 0) from replica where id < 3 order by 1", options = "columns = 'ignore'",
+  },
 }

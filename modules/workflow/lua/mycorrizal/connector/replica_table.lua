@@ -169,8 +169,11 @@ function M.groups_of(tables, adapter, batch, has_changes)
     if batch:count() ~= count then return false end
   end
   if not at.replica.omits_fields then return adapter.rows:groups() end
-  local is_mirror <const> = target
+  local is_mirror = target
     and at.replica:mirrors(target, at.replica.source_table(at.source_range.schemas, adapter.source))
+  for _, finding in ipairs(at.replica:findings(at.source_range)) do
+    is_mirror = is_mirror and not finding.overwrites_key
+  end
   return omitted_columns.add_resets(handle, adapter, batch, is_mirror)
 end
 

@@ -1,6 +1,7 @@
 -- Keeps change records (CDC) correct through transforms. A step that renames or converts a field does the same
 -- in `_old`, the row's previous key. A step that would make a destination miss a change stops the workflow instead.
 
+local field_origins <const> = require "mycorrizal.workflow.engine.field_origins"
 local json <const> = require "mycorrizal.json"
 local plan <const> = require "mycorrizal.workflow.definition.plan"
 local replica_edge <const> = require "mycorrizal.workflow.engine.replica_edge"
@@ -216,6 +217,37 @@ function M.key_guard(step)
   local makes_fields <const> = step_inputs.is_custom(step) or next(step_inputs.of(step).derives)
   if not makes_fields or not keys_after(step) then return nil end
   return function(batch, pass) return next(batch:keyed { "_old" }) and report_key_changes(step, batch, pass) end
+end
+
+-- Returns the values of the fields that are in the source's key of some record, by field and row.
+local function read_source_keys(batch, schemas)
+  local names <const>, columns <const> = {}, {}
+  for _, name in pairs(batch:column "_table") do names[name] = true end
+  for name in pairs(names) do
+    for field in pairs(field_origins.source_table(schemas, name).key or {}) do
+      columns[field] = columns[field] or batch:column(field)
+    end
+  end
+  return columns
+end
+
+--- Returns the guard of a `parse` step that can overwrite the source's key, as the payload of an outbox does, or nil.
+---@param step myco.workflow.step
+---@return myco.workflow.change_guard?
+function M.overwrite_guard(step)
+  if step.kind ~= "parse" or not step_effects.of(step).is_unknown or not keys_after(step) then return nil end
+  local overwrites_key = false
+  return function(batch, pass)
+    local before <const> = overwrites_key and {} or read_source_keys(batch, pass.schemas)
+    return function()
+      for field, values in pairs(before) do
+        for row, value in pairs(batch:column(field)) do
+          overwrites_key = overwrites_key or value and values[row] and value ~= values[row]
+        end
+      end
+      if overwrites_key then replica_edge.report(pass.range, { step = step, overwrites_key = true }) end
+    end
+  end
 end
 
 --- Returns the guard of a transform, or nil if it needs none. A hidden value must not stay readable in `_old`, so

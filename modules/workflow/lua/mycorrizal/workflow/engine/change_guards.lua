@@ -50,7 +50,7 @@ local function list_guards(step)
     and (replica_paths.keys_after(step) or replica_paths.receives_changes(step))
   for _, new_guard in ipairs(has_changes and {
     row_selection.keyless_guard, sql_columns.guard, unchanged_columns.guard, change_warnings.guard, row_selection.guard,
-    custom_steps.guard, change_fields.key_guard, routed_tables.guard,
+    custom_steps.guard, change_fields.key_guard, change_fields.overwrite_guard, routed_tables.guard,
   } or { sql_columns.guard }) do
     guards[#guards + 1] = new_guard(step)
   end

@@ -14,6 +14,7 @@ local M <const> = {}
 ---@field step myco.workflow.step
 ---@field makes_deletes boolean? The step has turned updates into deletes.
 ---@field skips_missing_tables boolean? The step has sent deletes or truncates to tables that need not exist.
+---@field overwrites_key boolean? The step replaces the source's key, so several rows of the source can write one row.
 ---@field lost_operation string? The error message about an update or delete that has lost its `_op`.
 ---@field warning string? The same for a destination that is a log.
 ---@field wrong_old (fun(field: string, tables: table<string, true>?): string?)? Returns the error message about a

@@ -257,7 +257,7 @@ local function check_ties(self, has_new_rows)
   self.ties_check_ms = started_ms
     + math.max(self.options.every * 1000, TIES_CHECK_PAUSE_FACTOR * (loop.now_ms() - started_ms))
   local difference <const>, count <const> = tied_rows.compare(position.tied or current, current)
-  if difference and self.context.upserts() then
+  if difference and self.context.upserts and self.context.upserts() then
     self.has_moved = true
     self.at = merge_tables(position,
       { offset = position.offset + current.count, is_rewound = true, rewinds = (position.rewinds or 0) + 1 })

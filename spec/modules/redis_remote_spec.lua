@@ -6,6 +6,13 @@ local resp <const> = require "spec.support.resp"
 local task <const> = require "mycorrizal.task"
 local uv <const> = require "luv"
 
+local function has_stopped(pid)
+  for thread in uv.fs_scandir_next, assert(uv.fs_scandir(("/proc/%d/task"):format(pid))) do
+    if not helper.read(("/proc/%d/task/%s/stat"):format(pid, thread)):find "%) T " then return false end
+  end
+  return true
+end
+
 describe("the redis module without users", function()
   it("rejects a client that hides its address by resetting the connection before it is accepted", function()
     local folder <const> = helper.new_folder()
@@ -19,6 +26,7 @@ describe("the redis module without users", function()
     assert.equal("+OK", observer:ask("set", "key", "local"):match "^%S+")
 
     uv.kill(node.pid, "sigstop")
+    helper.wait_until("the node to stop", 30, function() return has_stopped(node.pid) end)
     local tcp <const> = uv.new_tcp()
     task.await(tcp.connect, tcp, "127.0.0.1", tonumber(address:match "%d+$"))
     assert(tcp:try_write(resp.command { "set", "key", "unknown" }))

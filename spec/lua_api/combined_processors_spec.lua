@@ -35,13 +35,13 @@ describe("entry processors of several files", function()
   end)
 
   it("have their own globals and libraries, however many files there are", function()
-    for i = 1, 40 do
+    for i = 1, 100 do
       assert(combine("m" .. i, ([[function step() return %d end
         function math.step() return %d end
         return { kind = "processor", doc = "d", process = { p%d = function(v) return v, step() + math.step() end },
           examples = { { given = { name = "p%d" }, expect = type } } }]]):format(i, i, i, i)))
     end
-    for i = 1, 40 do assert.equal(2 * i, (carts:process("k", "p" .. i))) end
+    for i = 1, 100 do assert.equal(2 * i, (carts:process("k", "p" .. i))) end
   end)
 
   it("are rejected if they collide, are too large together, or are not processors", function()

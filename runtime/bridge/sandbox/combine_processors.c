@@ -74,6 +74,15 @@ static struct myco_slice find_sections(struct myco_slice policy)
     return myco_bytes(start, is_intact ? (size_t)((const char *)rest.data - start) : 0);
 }
 
+unsigned myco__combined_file_count(struct myco_slice policy)
+{
+    struct myco_slice rest = find_sections(policy);
+    uint64_t name_hash;
+    unsigned count = 0;
+    while (take_section(&rest, &name_hash).size) count++;
+    return count;
+}
+
 void myco__combine_processors(struct myco_buf *out, const char *active_name,
     struct myco_slice active, const char *name, struct myco_slice source)
 {

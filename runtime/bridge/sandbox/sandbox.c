@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "platform/text.h"
+#include "sandbox/combine_processors.h"
 
 #define HOOK_INTERVAL          1000 /* Instructions between two checks of the limits */
 #define HOOK_INTERVAL_SHORT    100  /* Replaces HOOK_INTERVAL once a long string was created */
@@ -16,7 +17,9 @@
 #else
 #define SANITIZER_SLOWDOWN 1
 #endif
-#define CPU_LIMIT_NS ((uint64_t)MYCO_SANDBOX_CPU_LIMIT_MS * 1000000 * SANITIZER_SLOWDOWN)
+/* Loading a combined file copies the globals, and gets the time of this many items of input. */
+#define COMBINED_FILE_ITEMS 50
+#define CPU_LIMIT_NS        ((uint64_t)MYCO_SANDBOX_CPU_LIMIT_MS * 1000000 * SANITIZER_SLOWDOWN)
 
 static void on_count_hook(lua_State *L, lua_Debug *event);
 
@@ -133,6 +136,8 @@ void myco__sandbox_load(lua_State *L, const char *name, struct myco_slice source
     lua_remove(L, -2);
     myco__sandbox_of(L)->limits_string_size = true;
     myco__sandbox_reset_budget(L);
+    myco__sandbox_scale_limits(
+        L, 0, COMBINED_FILE_ITEMS * (double)myco__combined_file_count(source));
     lua_call(L, 0, 1);
 }
 

@@ -53,13 +53,12 @@ describe("the Parquet files of one destination", function()
     assert.equal("-; bool None; bool True", column "new")
   end)
 
-  local FIXED <const> = 'schema_changes = "add"'
   for first, types in pairs { ["1"] = "INT64 .* DOUBLE", null = "STRING .* DOUBLE" } do
     it(("stop the workflow if 0.5 follows %s, and the remedies work"):format(first), function()
       input(('{"k":"a","x":%s}\n'):format(first))
       once.succeed(folder, steps())
       input '{"k":"b","x":0.5}\n'
-      local ran <const> = once.run(folder, steps(FIXED))
+      local ran <const> = once.run(folder, steps())
       assert.not_equal(0, ran.status)
       assert.matches("column 'x' has the type " .. types, ran.err)
       assert.is_nil(uv.fs_stat(folder .. "/b.parquet"))
@@ -121,7 +120,7 @@ describe("the Parquet files of one destination", function()
     assert.equal("struct<p: double, q: bool> {'p': 1.0, 'q': True}; "
       .. "struct<p: double, q: bool, r: int64> {'p': 1.5, 'q': None, 'r': 2}", column "o")
     input '{"k":"c","o":{"r":2.5}}\n'
-    assert.matches("other types inside", once.run(folder, steps(FIXED, "new-{k}.parquet") .. schema).err)
+    assert.matches("other types inside", once.run(folder, steps(nil, "new-{k}.parquet") .. schema).err)
     once.succeed(folder, steps(nil, "other-{k}.parquet") .. schema:gsub(" }", ', ["o.r"] = "decimal(5,2)" }'))
     assert.matches("struct<p: double, r: decimal128(5, 2), q: bool>", column("o", "other-*"), 1, true)
   end)
@@ -191,11 +190,12 @@ describe("the Parquet files of one destination", function()
   end)
 
   for _, path in ipairs { "{k}.parquet", "{at:%Y}/part.parquet", "{same}/part.parquet" } do
-    it("get a wider type and a warning by default in the templated path " .. path, function()
+    it("get a wider type only on request in the templated path " .. path, function()
       input '{"k":"a","at":"2025-01-01T00:00:00Z","same":"s","x":1}\n'
       once.succeed(folder, steps(nil, path))
       input '{"k":"b","at":"2026-01-01T00:00:00Z","same":"s","x":0.5}\n'
-      local _, log <const> = once.succeed(folder, steps(nil, path))
+      assert.matches("'x' has the type INT64 .* set schema_changes", once.run(folder, steps(nil, path)).err)
+      local _, log <const> = once.succeed(folder, steps('schema_changes = "widen"', path))
       assert.matches("'x' has the type INT64 .* union_by_name", log)
       assert.matches("double 0.5", column("x", path:find "/" and "*/*.parquet" or nil), 1, true)
     end)
@@ -277,8 +277,7 @@ describe("the Parquet files of one destination", function()
     local url <const> = ("s3://spec/?endpoint=http://%s&path_style=yes"):format(server.upstream)
     local to_s3 <const> =
       ([[{ "file", name = "odd", path = "[13].in" }, { "file", name = "even", path = "2.in", after = {} },
-      { "s3", url = %q, path = "{k}-{part}.parquet", template = true, after = { "odd", "even" }, %s }]])
-      :format(url, FIXED)
+      { "s3", url = %q, path = "{k}-{part}.parquet", template = true, after = { "odd", "even" } }]]):format(url)
     input '{"k":"a","x":1}\n{"k":"b","x":0.5}\n'
     helper.write(folder .. "/2.in", "")
     once.succeed(folder, to_s3)
@@ -293,7 +292,7 @@ describe("the Parquet files of one destination", function()
     helper.remove(folder .. "/1.in")
     assert.matches("column 'x' has the type DOUBLE", once.run(folder, to_s3).err)
     local by_table <const> = ([[{ "file", path = "[45].in" },
-      { "s3", url = %q, path = "t/{_table}/{date}/{part}.parquet", template = true, %s }]]):format(url, FIXED)
+      { "s3", url = %q, path = "t/{_table}/{date}/{part}.parquet", template = true }]]):format(url)
     input '{"_table":"a","id":"x"}\n{"_table":"b","id":1}\n'
     helper.remove(folder .. "/flow.myco")
     once.succeed(folder, by_table)

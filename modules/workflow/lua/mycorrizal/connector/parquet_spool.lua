@@ -17,10 +17,9 @@ M.HEADER = ("<c1s4"):pack("H", "mycorrizal parquet spool 1")
 
 --- The declaration of the destination option `schema_changes`.
 M.CHANGES_OPTION = {
-  type = "string", choices = { "stop", "add", "widen" },
+  type = "string", choices = { "stop", "add", "widen" }, default = "add",
   doc = "what may differ from earlier Parquet files. 'stop' allows nothing, 'add' allows new columns, and 'widen' also "
-    .. "allows wider column types. Any other change stops the workflow (default: widen if `path` is a template, "
-    .. "otherwise add)",
+    .. "allows wider column types. Any other change stops the workflow",
 }
 
 local IS_UNREADABLE <const> = { ECORRUPT = true, EDENIED = true, ETOOBIG = true }
@@ -109,9 +108,8 @@ local function packed_types_of(group) return assert(base64.decode(group.columns:
 
 local function group_of(self, name)
   if self.groups[name] then return self.groups[name] end
-  local allowed_changes <const> = self.options.schema_changes or self.options.template and "widen" or "add"
   local columns <const> = assert(
-    assert(parquet.load_native_module()).columns(allowed_changes, self.saved[name], self.is_restarted),
+    assert(parquet.load_native_module()).columns(self.options.schema_changes, self.saved[name], self.is_restarted),
     "the Parquet column types in the workflow's stored position are corrupt")
   local shared_name <const> = not self.saved[name] and name:match "^([^/]*)/"
   if self.saved[shared_name] then -- Version 0.3.0 gave all directories the same types, on which readers may rely.

@@ -144,7 +144,9 @@ describe("an application after workflow finish", function()
       .. "; create table u like t1; alter table u add constraint odd check (v <> exact)")
     assert.matches("blog.u: check constraint odd: .*ignores case", (sync:run(0, "finish")))
     assert.same({}, sync:finish(0).statement)
-    assert.matches("but not accents", (sync:run(0, "finish", "--dry-run")))
+    local script <const> = sync:run(0, "finish", "--dry-run")
+    assert.matches("but not accents", script)
+    assert.not_matches("the source has", script)
     for i, check in ipairs(checks) do
       local into <const>, from_rows <const>, to_rows <const> = ("into t%d (id, v) values"):format(i), {}, {}
       for id, value in ipairs { "new", "NEW", "paid", "Admin" } do
@@ -155,6 +157,41 @@ describe("an application after workflow finish", function()
       assert.equal(from:ask(("insert ignore %s %s; %s"):format(into, table.concat(from_rows, ", "), query)),
         to:ask(("do $$ begin %s end $$; %s"):format(table.concat(to_rows), query)), check)
     end
+  end)
+
+  it("is told of the defaults and checks that the source has changed since the last run", function()
+    local sync <close>, from <const> = copy_blog [[create table t (id int primary key, a int default 1,
+      b int default 1, c int default 1, constraint changed check (a > 0), constraint odd check (b > 0),
+      constraint same check (c between 1 and 9 and id in (1)))]]
+    assert.same({}, sync:finish(0).note)
+    from:ask [[alter table t alter a drop default, alter b set default (unix_timestamp()), alter c set default 2,
+      drop constraint changed, drop constraint odd;
+      alter table t add constraint changed check (a > 10), add constraint odd check (b div 2 > 0)]]
+    local events <const> = sync:finish(0)
+    assert.same({ "set the default of c" }, events.statement)
+    assert.same({ "check constraint changed", "check constraint odd", "default a", "default b" }, events.note)
+    to:ask(sync:run(0, "finish"):match "check constraint changed: [^\n]*(alter table [^\n]*)")
+    assert.same({ "create the check constraint changed" }, sync:finish(0).statement)
+  end)
+
+  it("gets the first label as the default of a NOT NULL enum, and is told of unsigned columns", function()
+    local sync <close>, from <const> = copy_blog [[create table t (id int unsigned auto_increment primary key,
+      e enum('it''s', 'y') not null, optional enum('not unsigned'), stock int unsigned, price decimal(5,2) zerofill);
+      create table u (id int primary key, mood enum('?', 'x') not null) charset utf8mb4]]
+    local notes <const> = table.concat(sync:finish(0).note, ", "):gsub("collation [^,]*, ", "")
+    assert.equal("default mood, enum e, enum mood, enum optional, unsigned price, unsigned stock", notes)
+    local sql <const> = "insert into t (id) values (1); select e from t where optional is null"
+    assert.equal(from:ask(sql), to:ask(sql):match "[^\n]*$")
+    assert.same({}, sync:finish(0).statement)
+  end)
+
+  it("is told to run a workflow that has never run", function()
+    local from <const> = maria:fresh "blog"
+    from:ask(POSTS)
+    local sync <close> = finish.new(FROM_MYSQL .. TO_POSTGRES, from.url, '"blog.*"', to.url, "")
+    local out <const>, err <const> = sync:run(3, "finish")
+    assert.equal("", out)
+    assert.matches("has not run.*mycorrizal workflow run", err)
   end)
 
   it("learns first what behaves differently, and reads each kind of note once", function()

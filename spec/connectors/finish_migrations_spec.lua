@@ -54,6 +54,13 @@ describe("a sync after workflow finish", function()
       sync:finish(0)
     end)
 
+    it("follows or lists a dropped default and a changed check in " .. kind, function()
+      local sync <close>, from = new_sync(kind)
+      from:ask "alter table t alter n drop default, drop constraint adult, add constraint adult check (age >= 16)"
+      local notes <const> = table.concat(sync:finish(0).note, ", "):gsub("collation [^,]*, ", "")
+      assert.equal(({ postgres = "", mysql = "check constraint adult, default n", sqlite = "default n" })[kind], notes)
+    end)
+
     it("follows a new type and a new key of a referenced table in " .. kind, function()
       local sync <close>, from = new_sync(kind, FAMILY)
       from:ask "alter table c alter p type bigint; alter table p alter id type bigint; insert into p values (3e9, 2)"

@@ -72,12 +72,14 @@ local function sqlite_client(sync)
   end
 end
 
--- Copies, migrates the source, and finishes twice. The second run must find nothing to do.
+-- Copies, migrates the source, and finishes twice. The second run must find nothing to do, and nothing to add.
 local function migrate_and_finish(sync, from, migration)
   sync:run(0, "run", "--once")
   from:ask(migration)
   local events <const> = sync:finish(0)
-  assert.same({}, sync:finish(0).statement)
+  local again <const> = sync:finish(0)
+  assert.same({}, again.statement)
+  assert_has(events.note, again.note)
   return events
 end
 

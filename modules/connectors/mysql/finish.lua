@@ -304,6 +304,15 @@ function M.create(plan, pair, kind, object)
   return ("alter table %s add %s"):format(pair.target.id, clause), remark
 end
 
+--- Returns a condition in the server's spelling, or nil if the server rejects it.
+function M.normalize_condition(plan, pair, sql)
+  local db <const> = plan.destination
+  local is_valid <const> = db.session:query(M.escape(plan, ("explain %s select %s as c from %s"):format(
+    db.engine == "mariadb" and "extended" or "format = traditional", sql, pair.target.id)))
+  local warnings <const> = is_valid and db:query "show warnings"
+  return warnings and fingerprint(warnings[#warnings][3])
+end
+
 local DROP_WORDS <const> = { index = "index", check = "constraint", foreign_key = "foreign key" }
 
 function M.drop(_, pair, kind, object)

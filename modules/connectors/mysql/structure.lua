@@ -43,7 +43,9 @@ local function parse_column(tokens, collations, result)
     generated = generated and format(tokens[generated]), check = check and format(tokens[check]),
     collation = collations[name], comparison = describe_collation(collations[name]),
     is_invisible = format(tokens):find " INVISIBLE%f[%W]" ~= nil and not generated,
+    is_unsigned = find(tokens, "unsigned") ~= nil,
   }
+  if column.not_null and tokens[2].text == "enum" then column.implicit_default = tokens[3][1].sql end
   if column.check == ("json_valid(%s)"):format(quote_name(name)) then
     column.type, column.check, column.collation, column.comparison = "json", nil, nil, nil
   elseif column.check then -- MariaDB stores a check that is written after a column with that column.

@@ -156,6 +156,13 @@ function M.create(plan, pair, kind, object)
     (definition:gsub("^UNIQUE ", ""))), remark
 end
 
+--- Returns a condition in the server's spelling, or nil if the server rejects it.
+function M.normalize_condition(plan, pair, sql)
+  local rows <const> = plan.destination.session:query(
+    ("explain (verbose, costs off) select %s from %s where false"):format(sql, pair.target.id))
+  return rows and rows[2][1]
+end
+
 function M.drop(_, pair, kind, object)
   if kind == "index" and not object.is_constraint then
     return ("drop index %s.%s"):format(quote_name(pair.target.schema), quote_name(object.name))

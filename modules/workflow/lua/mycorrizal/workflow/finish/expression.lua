@@ -231,7 +231,7 @@ local DIGIT_BY_TRUTH <const> = { ["true"] = "1", ["false"] = "0" }
 ---@return string? reason
 function M.translate_default(sql, column, context)
   local bits <const> = context.from ~= "postgres" and sql:match "^b'([01]+)'$"
-  local hex <const> = context.from ~= "postgres" and (sql:match "^0x(%x*)$" or sql:match "^[xX]'(%x*)'$")
+  local hex <const> = sql:match "^%(?0x(%x*)%)?$" or sql:match "^[xX]'(%x*)'$" or sql:match "^'\\x(%x*)'::bytea$"
   if hex then return bytes_literal(context, hex) end
   if column.type == "array" and sql:find "^'{}'::" then return "'[]'" end
   context.precision = column.precision

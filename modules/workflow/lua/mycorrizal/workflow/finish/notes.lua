@@ -19,9 +19,9 @@ local LISTED_MAX <const> = 5
 -- What changes results without an error is first. Missing objects, such as views, follow these, and new names are last.
 local RANKS <const> = { name = math.maxinteger }
 for rank, kind in ipairs {
-  "search_path", "generated column", "trigger", "ON UPDATE", "default", "check constraint", "foreign key", "unique key",
-  "primary key", "row-level security", "policy", "rule", "event", "column", "table", "sequence", "cast", "type",
-  "upper case", "enum", "index", "collation",
+  "search_path", "generated column", "trigger", "ON UPDATE", "default", "check constraint", "unsigned", "foreign key",
+  "unique key", "primary key", "row-level security", "policy", "rule", "event", "column", "table", "sequence", "cast",
+  "type", "upper case", "enum", "index", "collation",
 } do
   RANKS[kind] = rank
 end

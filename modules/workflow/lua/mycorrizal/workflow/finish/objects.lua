@@ -227,6 +227,15 @@ local function match_primary_key(plan, state, pair, object)
   return false
 end
 
+-- A check of another engine is not replaced, because the user may have written it.
+local function note_different_check(plan, pair, existing, source_object, translated)
+  local wanted <const> = translated and plan.dialect.normalize_condition(plan, pair, translated.expression)
+  if wanted and wanted == plan.dialect.normalize_condition(plan, pair, existing.expression) then return end
+  plan:note(pair, LABELS.check, source_object.name, ("the destination has %s, but the source has %s. If it is "
+    .. "outdated, run the command again after: %s"):format(existing.expression, source_object.expression,
+    plan.dialect.drop(plan, pair, "check", existing)))
+end
+
 local function plan_object(plan, state, pair, kind, source_object)
   local list <const> = pair.target[kind]
   local object <const>, reason = translate(plan, pair, kind, source_object)
@@ -236,12 +245,16 @@ local function plan_object(plan, state, pair, kind, source_object)
   local named <const> = find_by_name(list, object and object.candidates or candidates, state.is_matched)
   if not object then
     if named then state.is_matched[named] = true else plan:note(pair, LABELS[kind], source_object.name, reason) end
+    if named and kind == "check" then note_different_check(plan, pair, named, source_object) end
     return
   end
   if object.remark then plan:note(pair, "collation", "of the check constraint " .. object.name, object.remark) end
   local is_comparable <const> = plan.is_same_engine or kind == "foreign_key" and pair.is_created
   local is_outdated = named and is_comparable and signature(plan, kind, named) ~= signature(plan, kind, object)
   if named and pair.is_created and not is_comparable then is_outdated = is_stale(pair, named, object) end
+  if named and kind == "check" and not is_comparable and not is_outdated then
+    note_different_check(plan, pair, named, source_object, object)
+  end
   local existing <const> = named or find_equal(plan, list, kind, object, state.is_matched, pair.source[kind])
   if existing then state.is_matched[existing], is_outdated = true, is_outdated or is_in_the_way(plan, pair, object) end
   if is_outdated or not existing and not find_equal(plan, state.planned, kind, object, {}, {}) then

@@ -126,29 +126,36 @@ local function wanted_type(self, pair, wanted)
   return type and not self.dialect.has_type(pair, wanted.target, type) and type or nil
 end
 
+local function translate_default(self, pair, wanted, sql, database)
+  local described = wanted.described
+  if wanted.target.type == "boolean" and not pair.is_created then
+    described = merge_tables(described, { type = "boolean" })
+  end
+  return expression.translate_default(sql, described, new_translation(self, pair, database.engine))
+end
+
 local function wanted_default(self, pair, wanted)
   local source <const>, target <const> = wanted.source, wanted.target
   if source.generated or wanted.described.identity and not self.is_same_engine then return nil end
-  if not source.default then
-    if target.default and self.is_same_engine then return false end
-    return nil
+  if self.is_same_engine then return source.default or target.default and false end
+  local sql <const>, default, reason = source.default or source.implicit_default, nil, nil
+  if sql and not source.default and sql:find("?", 1, true) then
+    reason = "it is the enum's first label, in which the server may have printed an emoji as ?"
+  elseif sql then
+    default, reason = translate_default(self, pair, wanted, sql, self.source)
   end
-  local described = wanted.described
-  if target.type == "boolean" and not pair.is_created then described = merge_tables(described, { type = "boolean" }) end
-  local default, reason = source.default, nil
-  if not self.is_same_engine then
-    default, reason = expression.translate_default(default, described, new_translation(self, pair, self.source.engine))
-  end
-  if not target.default then
-    if not default then self:note(pair, "default", source.name, reason) end
+  local current <const> = target.default or not default and target.own_default
+  if not current or default and wanted.type then
+    if reason then self:note(pair, "default", source.name, reason) end
     return default
   end
-  if self.is_same_engine then return default end
   -- Both defaults are compared in the translator's spelling. One that it cannot read was set by the user.
-  local existing <const> = expression.translate_default(target.default, described,
-    new_translation(self, pair, self.destination.engine))
-  local differs <const> = existing and default and sql_syntax.fingerprint(existing) ~= sql_syntax.fingerprint(default)
-  return (differs and pair.is_created or wanted.type) and default or nil
+  local existing <const> = translate_default(self, pair, wanted, current, self.destination)
+  if default and sql_syntax.fingerprint(existing or current) == sql_syntax.fingerprint(default) then return nil end
+  if default and existing and pair.is_created then return default end
+  self:note(pair, "default", source.name,
+    ("the destination has %s, but the source has %s"):format(current, sql or "none"))
+  return nil
 end
 
 local function note_column_differences(self, pair, wanted, comparisons)
@@ -161,6 +168,10 @@ local function note_column_differences(self, pair, wanted, comparisons)
   if source.on_update then
     self:note(pair, "ON UPDATE", source.name, ("the destination does not set the column to %s when a row is updated")
       :format(source.on_update))
+  end
+  if source.is_unsigned and not source.is_counter and target.type ~= "boolean" then
+    local message <const> = "the destination accepts negative values"
+    self:note(pair, "unsigned", source.name, message, { message = message, detail = source.name })
   end
   if IS_TEXT[wanted.described.type] and source.comparison and source.comparison ~= target.comparison then
     local key <const> = source.collation or "default"

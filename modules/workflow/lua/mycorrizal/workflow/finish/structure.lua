@@ -12,6 +12,8 @@ local M <const> = {}
 ---@field type string
 ---@field not_null boolean
 ---@field default string?
+---@field implicit_default string? The value that MySQL gives a NOT NULL enum column without a default.
+---@field is_unsigned boolean?
 ---@field collation string?
 ---@field comparison string? How the collation differs from a comparison of bytes, such as "ignores case".
 ---@field is_counter boolean? An identity or AUTO_INCREMENT column.

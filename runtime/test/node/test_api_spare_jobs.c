@@ -16,7 +16,7 @@ static struct run {
     struct myco_worker *worker;
     void (*then)(void); /* Runs in place of the request that follows the last job. */
     int last_priority;  /* Of the job after the last one. */
-    unsigned handled_count, misplaced_count, reply_count;
+    unsigned handled_count, misplaced_count, reply_count, first_ready_number;
     uint64_t running_max, stalled_fence;
     struct kit_result ended;
 } run;
@@ -177,7 +177,8 @@ static void push_urgent_job_and_request(void)
 static void on_job_after_stall(
     const struct myco_job *job, int status, const char *message, void *data)
 {
-    bool is_fresh = job && has_number(job, HANDLED_MAX) && job->fence > run.stalled_fence;
+    bool is_fresh =
+        job && has_number(job, run.first_ready_number) && job->fence > run.stalled_fence;
     (void)data;
     kit_done(&(struct myco_result){status     ? status
                                    : is_fresh ? 0
@@ -193,6 +194,8 @@ static void stall_loop(const struct myco_result *result, void *data)
     (void)data;
     if (!myco_job_decode(result->value, &latest)) bail_out("cannot take a job");
     run.stalled_fence = latest.fence;
+    /* A worker that was preempted holds no spare job, and then the next one was taken here. */
+    run.first_ready_number = HANDLED_MAX + has_number(&latest, HANDLED_MAX);
     if (myco_worker_next_async(run.worker, 0, on_job_after_stall, NULL))
         bail_out("cannot request a job");
     uv_sleep(300);

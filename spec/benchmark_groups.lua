@@ -18,6 +18,11 @@ return {
     commands = { { "scripts/bench/cost creation", tap = true }, { "scripts/bench/cost memory", tap = true } },
   },
   {
+    name = "million-jobs", minutes = 2, about = "One queue with a million jobs, through a restart",
+    covers = "runtime/stream/scheduler/ runtime/core/schedule/ scripts/bench/million",
+    commands = { { "scripts/bench/million-jobs", tap = true } },
+  },
+  {
     name = "leftovers", minutes = 5, about = "The memory that remains after each kind of object is deleted",
     covers = "runtime/ lua/ modules/nats/ scripts/bench/cost",
     commands = { { "scripts/bench/cost leftovers", tap = true } },

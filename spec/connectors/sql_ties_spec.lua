@@ -62,9 +62,22 @@ describe("polling by a column with ties", function()
     assert_stops "3 new rows have the same value in the column batch"
     add(ask, 2000, 2299, 3) -- These are too many to be tracked one by one.
     assert_reads(522)
+    ask "delete from visits where id between 2100 and 2149"
+    assert.not_matches("same value", assert_reads(0))
+    ask "delete from visits where id = 2150; update visits set note = 'again' where id = 2151"
+    assert.matches("have changed, but still have the same value in the column batch", assert_reads(0))
     add(ask, 4, 4, 3)
     ask "delete from visits where id > 2290"
+    assert_stops "1 new rows have the same value in the column batch"
+    for first = 3000, 3400, 200 do add(ask, first, first + 199, 4) end
+    assert_reads(1063)
+    ask "update visits set batch = 5 where id = 3005"
+    assert_reads(1)
+    ask "update visits set batch = 6 where id >= 3000"
+    assert_reads(600)
+    ask "delete from visits where id between 3100 and 3499" -- These are too many to be identified.
     assert_stops "new rows may have the same value in the column batch"
+    ask "delete from visits where batch > 3"
   end
 
   -- The second replica misses some rounds, as after a crash between the commits of the two.

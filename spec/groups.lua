@@ -278,9 +278,9 @@ local groups <const> = {
   {
     name = "replicas", minutes = 4, about = "Replicas behind random steps, compared with the same query on the source",
     covers = "modules/connectors/postgres modules/transforms/ modules/workflow/ spec/support/random_replica.lua "
-      .. "spec/support/replica_cases.lua",
+      .. "spec/support/replica_cases.lua modules/connectors/sqlite",
     tests = "spec/connectors/transformed_replica_spec.lua spec/connectors/change_steps_spec.lua "
-      .. "spec/connectors/sql_comparisons_spec.lua",
+      .. "spec/connectors/sql_comparisons_spec.lua spec/connectors/sqlite_replica_spec.lua",
   },
   {
     name = "values", minutes = 2, about = "Every type through every source, destination and kind of step",

@@ -83,7 +83,7 @@ describe("changes of SQLite", function()
     ask "create table t (id integer primary key, n int); insert into t values (1, 1)"
     local _, said, status = run 'tables = { "t" }'
     assert.matches("modifies the database shop.db, so you must allow it with triggers = true. For each table, the "
-      .. "connector adds three triggers and a table named mycorrizal_changes_it.TABLE",
+      .. "connector adds triggers and a table named mycorrizal_changes_it.TABLE",
       said, 1, true)
     assert.equal("table t", ask "select type || ' ' || name from sqlite_schema")
     assert.not_equal(0, status)

@@ -86,11 +86,14 @@ describe("a replica behind steps", function()
     local ids <const>, steps <const> = {}, { source_step(engine) }
     from[engine]:ask(has_key and random_replica.TABLE or (random_replica.TABLE:gsub(" primary key", "")))
     if engine == "postgres" and not has_key then from.postgres:ask "alter table items replica identity full" end
+    if engine == "sqlite" then from.sqlite:ask(random_replica.SQLITE_INDEX) end
     local branches <const> = new_branches(engine, has_key, seed)
     helper.write(to.folder .. "/labels.csv", random_replica.LABELS)
     for i, branch in ipairs(branches) do steps[i + 1] = branch.steps end
     local function definition(fault) return (table.concat(steps, ",\n"):gsub(random_replica.FAULT, fault)) end
     for round = 1, ROUNDS do
+      -- These come first, because the triggers also notice that a row is gone if it has just been updated.
+      if engine == "sqlite" then from.sqlite:ask(random_replica.replacements()) end
       from[engine]:ask(random_replica.changes(ids, CHANGES_PER_ROUND))
       if round == ROUNDS - 1 then retry_all() end -- These records fail again.
       if round == ROUNDS then assert.is_true(retry_all() > 0, "no record has failed") end
@@ -103,8 +106,8 @@ describe("a replica behind steps", function()
     workflow.succeed(to.folder, definition "1") -- It delivers the changes that the last round has held back.
     for _, branch in ipairs(branches) do assert_equal_rows(engine, branch) end
     assert.equal(0, retry_all())
-    local report <const> = engine ~= "sqlite" and verify().out
-    for _, branch in ipairs(report and branches or {}) do
+    local report <const> = verify().out
+    for _, branch in ipairs(branches) do
       local verdict <const> = branch.query.is_built_in and "equal" or "not compared"
       assert.matches(("items in %s: %s"):format(branch.name, verdict), report)
     end
@@ -222,6 +225,22 @@ describe("a replica behind steps", function()
     workflow.succeed(to.folder, steps)
     assert.equal("1|1", to.sqlite:ask "select id, v from a")
     assert.equal("public.a: equal (1 row)\npublic.b: equal (0 rows)\n", verify().out)
+  end)
+
+  it("is verified by the destination's types if the source is SQLite", function()
+    from.sqlite:ask [[create table items (id integer primary key, done boolean, at datetime, price decimal(10, 2),
+      ratio real, code text, data blob); insert into items values
+      (1, 1, '2026-01-02 10:00:00', 1.5, 0.1, '007', x'00ff'), (2, 0, null, 10, 1e20, '8', null)]]
+    for _, engine in ipairs(ENGINES) do
+      to[engine]:ask(([[create table items (id int primary key, done boolean, at %s, price decimal(10, 2),
+        ratio double precision, code text, data %s)]]):format(
+        engine == "postgres" and "timestamp" or "datetime(3)", engine == "postgres" and "bytea" or "blob"))
+      helper.remove(to.folder .. "/flow.myco")
+      workflow.succeed(to.folder, ("%s, { %q, %s }"):format(source_step "sqlite", engine, address(to, engine)))
+      assert.equal("items: equal (2 rows)\n", verify().out, engine)
+      to[engine]:ask "update items set code = '7' where id = 1; delete from items where id = 2"
+      assert.matches("different: 1 missing, 1 changed (2 rows)", verify().out, 1, true)
+    end
   end)
 
   for engine, change in pairs {

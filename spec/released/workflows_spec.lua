@@ -39,6 +39,20 @@ local function check_release(version, archive)
     end)
   end
 
+  it("records the deletes of REPLACE, although the release has installed the triggers", function()
+    local own <const> = helper.new_folder()
+    finally(function() helper.remove(own) end)
+    assert.equal(0, helper.run_program { "tar", "--no-same-owner", "-xf", archive, "-C", own }.status)
+    local function change(sql)
+      workflows.query(own, "app.db", sql)
+      return workflows.run(helper.build .. "/bin/mycorrizal", own, "changes")
+    end
+    local log <const> = change("create unique index i on events (type, day);" .. workflows.AFTER)
+    assert.matches("events: .*workflow verify", log)
+    change "insert or replace into events values (4, 3, 'orders', '2026-01-01', 1)"
+    assert.equal("2\n3\n4\n", workflows.query(own, "copy.db", "select id from changes order by id"))
+  end)
+
   it("appends to text files", function()
     continue "lines"
     continue "table"

@@ -216,4 +216,22 @@ function M.changes(ids, count)
   return table.concat(statements, ";\n")
 end
 
+--- An index with which only the rows of replacements() conflict.
+M.SQLITE_INDEX = "create unique index reserved on items (body) where body like 'a-%'"
+
+--- Returns SQLite statements that delete rows without firing a delete trigger.
+---@return string
+function M.replacements()
+  local statements <const> = {}
+  for i = 1, 8 do
+    local id <const>, value <const> = ROWS_MAX + math.random(20), ("'a-%d'"):format(math.random(3))
+    statements[i] = pick {
+      ("insert or replace into items values (%d, 'open', %d, %s)"):format(id, math.random(ROWS_MAX), value),
+      ("update or replace items set body = %s where id = (select max(id) from items where id > %d)"):format(
+        value, ROWS_MAX),
+    }
+  end
+  return table.concat(statements, ";\n")
+end
+
 return M

@@ -9,9 +9,11 @@
 local connection_options <const> = require "connectors.sqlite.connection_options"
 local describe <const> = require "connectors.sqlite.describe"
 local deep_equal <const> = require "mycorrizal.util.deep_equal"
+local inspection <const> = require "connectors.sqlite-changes.inspection"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local native <const> = require "mycorrizal.modules.native"
 local pages <const> = require "connectors.sqlite-changes.pages"
+local schema_changes <const> = require "connectors.sqlite-changes.schema_changes"
 local sql_reader <const> = require "mycorrizal.connector.sql_reader"
 local sqlite_session <const> = require "connectors.sqlite.session"
 local table_errors <const> = require "mycorrizal.connector.table_errors"
@@ -22,6 +24,9 @@ local triggers <const> = require "connectors.sqlite-changes.triggers"
 local BATCH_BYTES_MAX <const> = 1 << 30
 local CHANGE_ROWS_BEFORE_TRIM <const> = 10000 -- Delivered changes are deleted once this many have accumulated.
 
+local TRIGGERS_REMOVED <const> = "%s: the triggers or the table that capture its changes were removed, so changes may "
+  .. "be missing. Use --from start to copy the table again, or --from now to continue without the missing changes"
+
 local OPTIONS <const> = {
   path = connection_options.OPTIONS.path, patience = connection_options.OPTIONS.patience,
   tables = {
@@ -30,7 +35,7 @@ local OPTIONS <const> = {
   },
   triggers = {
     type = "boolean",
-    doc = "allow the connector to create a change table and three triggers for each table; this must be true to "
+    doc = "allow the connector to create a change table and triggers for each table; this must be true to "
       .. "capture changes",
   },
   copy = { type = "boolean", default = true, doc = "copy the existing rows before reading changes" },
@@ -74,6 +79,7 @@ local OPTIONS <const> = {
 ---@field schema_version any The database's schema_version when the tables were last checked.
 ---@field replaced table<string, true> The tables that were restarted with --from start.
 ---@field resyncs table<string, integer> The number of resyncs of each table. It is stored together with `replaced`.
+---@field definitions table<string, connectors.sqlite.changes.definition> They are stored in the same way.
 ---@field copy_states table<string, myco.copy_state>? The states at the start of the last batch.
 
 -- Returns whether one position precedes another. All positions of the copy precede those of the changes.
@@ -98,17 +104,17 @@ local function open_table(handle, captured, is_installed)
   if is_installed then latest_change_number, message, code = triggers.latest_number(session, captured) end
   if not latest_change_number then return nil, message, code end
   if stored_position and (not is_installed or latest_change_number < stored_position.number) then
-    return table_errors.check(context, captured.name, nil, ("%s: the triggers or the table that capture its changes "
-      .. "were removed, so changes may be missing. Use --from start to copy the table again, or --from now to continue "
-      .. "without the missing changes"):format(captured.name), "EINVAL")
+    return table_errors.check(context, captured.name, nil, TRIGGERS_REMOVED:format(captured.name), "EINVAL")
   end
+  local ok
   if not is_installed and not context.dry then
-    local ok
     ok, message, code = triggers.create_triggers(session, handle.slot, captured)
     if not ok then return nil, message, code end
   end
   local stops <const> = table.move(context.stops[part_name] or {}, 1, #(context.stops[part_name] or {}), 1, {})
   table.sort(stops, is_position_before)
+  ok, message, code = schema_changes.follow(handle, captured, is_installed and (stored_position or stops[1]) or nil)
+  if not ok then return nil, message, code end
   local is_copying <const> = not stored_position and (handle.options.copy or resyncs) and context.start ~= "now"
     or stored_position and stored_position.key ~= nil
   local position <const> = stored_position or { offset = 0, number = latest_change_number }
@@ -160,10 +166,12 @@ local function check_triggers(handle)
   for _, part in ipairs(handle.parts) do
     local captured_table, is_installed, code = inspect_table(handle, part.captured.name)
     if not captured_table then return nil, is_installed, code end
-    if not is_installed then
+    if not is_installed and not handle.context.dry then
       return table_errors.check(handle.context, captured_table.name, nil,
-        captured_table.name .. ": the triggers or the table that capture its changes no longer exist", "EINVAL")
+        TRIGGERS_REMOVED:format(captured_table.name), "EINVAL")
     end
+    local ok <const>, message, err_code = schema_changes.follow(handle, captured_table, part.position)
+    if not ok then return nil, message, err_code end
     part.captured = captured_table
   end
   return true
@@ -188,7 +196,8 @@ end
 local function refresh_tables(handle)
   local result, message, code = handle.session:query "pragma schema_version"
   if not result then return nil, message, code end
-  if handle.parts and handle.schema_version == result[1][1] then return true end
+  local schema_version <const> = result[1][1] -- A change during the check, even one of the triggers, causes another.
+  if handle.parts and handle.schema_version == schema_version then return true end
   if handle.parts then
     result, message, code = check_triggers(handle)
     if not result then return nil, message, code end
@@ -197,9 +206,8 @@ local function refresh_tables(handle)
     if not handle.parts then return nil, message, code end
   end
   result, message, code = describe_tables(handle)
-  if result then result, message, code = handle.session:query "pragma schema_version" end
-  handle.schema_version = result and result[1][1]
-  return result and true, message, code
+  handle.schema_version = result and schema_version
+  return result, message, code
 end
 
 local function connect_database(handle)
@@ -221,7 +229,7 @@ local function open_source(options, context)
   local slot_name <const> = options.slot or context.name
   if not options.triggers and not context.dry then
     return nil, ("capturing SQLite changes modifies the database %s, so you must allow it with triggers = true. For "
-      .. "each table, the connector adds three triggers and a table named "
+      .. "each table, the connector adds triggers and a table named "
       .. "%sTABLE"):format(options.path, triggers.name_prefix(slot_name)), "EINVAL"
   end
   local path <const> = connection_options.read(options, context)
@@ -229,12 +237,13 @@ local function open_source(options, context)
     options = options, context = context, path = path, slot = slot_name, batch = context.engine:batch(BATCH_BYTES_MAX),
     replaced = context.place and context.place.replaced or {},
     resyncs = merge_tables(context.place and context.place.resyncs or {}),
+    definitions = context.place and context.place.definitions or {},
   }
   local ok = true
   if (context.start == "start" or context.resync) and not context.dry then
     for _, name in ipairs(context.start == "start" and options.tables or {}) do handle.replaced[name] = true end
     for _, name in ipairs(context.resync or {}) do handle.resyncs[name] = (handle.resyncs[name] or 0) + 1 end
-    ok, message, code = context.remember { replaced = handle.replaced, resyncs = handle.resyncs }
+    ok, message, code = schema_changes.remember(handle, handle.definitions)
   end
   if ok then ok, message, code = connect_database(handle) end
   if not ok then return nil, message, code end
@@ -339,6 +348,7 @@ return {
   before = is_position_before,
   remembers = true,
   resyncs = true,
+  inspect_rows = inspection.open,
   open = open_source,
   read = read_batch,
   close = close_source,

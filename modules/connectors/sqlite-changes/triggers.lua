@@ -6,20 +6,36 @@
 --
 -- Each key appears once, with its latest number, so the change table has no more rows than the table has had keys. A
 -- row's values are read from the table when its change is delivered, so a new column needs no change to the triggers.
+-- If the table has other unique indexes, two more triggers record the rows that an insert or update conflicts with.
 
 local sqlite_session <const> = require "connectors.sqlite.session"
 local target_table <const> = require "connectors.sqlite.target_table"
+local task <const> = require "mycorrizal.task"
+local unique_indexes <const> = require "connectors.sqlite-changes.unique_indexes"
 
 local M <const> = {}
 
 local NAME_PREFIX <const> = "mycorrizal_changes_"
 local OPERATIONS <const> = { "insert", "update", "delete" }
+local CONFLICT_OPERATIONS <const> = { "insert", "update" }
+local RECORDED_ROWS_MAX <const>, RECORDING_PAUSE <const> = 50000, "100ms" -- The application writes in the pauses.
+
+---@class connectors.sqlite.captured_column
+---@field name string
+---@field type string
+---@field default string?
+---@field not_null boolean
+---@field is_generated boolean
 
 ---@class connectors.sqlite.captured_table A table whose changes the triggers capture.
 ---@field name string
 ---@field change_table string The quoted name of its change table.
 ---@field keys string[]
 ---@field has_other_unique boolean?
+---@field columns connectors.sqlite.captured_column[]
+---@field conflicts string[] See unique_indexes.lua.
+---@field installed table<string, string> The SQL of the table's triggers, by name.
+---@field has_uncovered_index boolean? REPLACE can delete rows that the installed triggers do not record.
 
 --- Returns the prefix of the names of a workflow's triggers and change tables, which no other workflow's names have.
 ---@param slot_name string
@@ -61,6 +77,36 @@ end
 
 local function trigger_name(slot_name, name, op) return ("%s%s.%s"):format(M.name_prefix(slot_name), name, op) end
 
+-- Records the rows that match a condition. They are read as deletes if the statement then replaces them.
+local function conflict_statements(captured, op, condition)
+  local keys <const> = captured.keys
+  local rows <const> = ("%s from %s where %s%s"):format(join_key_columns(keys, "+N"),
+    sqlite_session.quote_name(captured.name), condition,
+    op == "update" and (" and not (%s)"):format(join_key_columns(keys, "N is old.N", " and ")) or "")
+  return ("delete from %s where (%s) in (select %s); insert into %s (op, %s) select 'update', %s;"):format(
+    captured.change_table, join_key_columns(keys, "K"), rows, captured.change_table, join_key_columns(keys, "K"), rows)
+end
+
+local function contains(installed_sql, statement) return (installed_sql or ""):find(statement, 1, true) ~= nil end
+
+-- Reads the columns, the unique indexes and the triggers. Triggers stay with a table that is renamed.
+local function read_definition(session, slot, captured)
+  local name <const> = sqlite_session.quote_text(captured.name)
+  local rows, message, code = session:query(
+    ([[select name, type, dflt_value, "notnull", hidden from pragma_table_xinfo(%s)]]):format(name))
+  if not rows then return nil, message, code end
+  for i, row in ipairs(rows) do
+    captured.columns[i] =
+      { name = row[1], type = row[2], default = row[3] or nil, not_null = row[4] == 1, is_generated = row[5] > 1 }
+  end
+  captured.conflicts, message, code = unique_indexes.conflict_conditions(session, captured.name, captured.columns)
+  if not captured.conflicts then return nil, message, code end
+  rows, message, code = session:query(("select name, sql from sqlite_schema where tbl_name collate nocase in (%s, %s)")
+    :format(name, sqlite_session.quote_text(M.name_prefix(slot) .. captured.name)))
+  for _, row in ipairs(rows or {}) do captured.installed[row[1]] = row[2] end
+  return rows, message, code
+end
+
 --- Describes a table, and checks whether its triggers and its change table exist.
 ---@param session connectors.sqlite.session
 ---@param slot string
@@ -75,22 +121,36 @@ function M.inspect_table(session, slot, name)
     return nil, ('%s has no primary key, which capturing changes requires; to read only new rows, use the sqlite '
       .. 'connector with by = "rowid"'):format(name), "EINVAL"
   end
-  local names = { sqlite_session.quote_text(M.name_prefix(slot) .. name) }
-  for i, op in ipairs(OPERATIONS) do names[i + 1] = sqlite_session.quote_text(trigger_name(slot, name, op)) end
-  local rows
-  rows, message, code = session:query(("select count(*) from sqlite_schema where name in (%s)"):format(
-    table.concat(names, ", ")))
-  if not rows then return nil, message, code end
-  return {
+  local captured <const> = {
     name = name, keys = target.keys, change_table = sqlite_session.quote_name(M.name_prefix(slot) .. name),
-    has_other_unique = target.has_other_unique,
-  }, rows[1][1] == #names
+    has_other_unique = target.has_other_unique, columns = {}, conflicts = {}, installed = {},
+  }
+  local ok
+  ok, message, code = session:query "savepoint inspection" -- A migration may run meanwhile.
+  if ok then ok, message, code = read_definition(session, slot, captured) end
+  if ok then ok, message, code = session:query "release inspection" end
+  if not ok then return nil, message, code end
+  local installed <const> = captured.installed
+  for _, op in ipairs(CONFLICT_OPERATIONS) do
+    for _, condition in ipairs(captured.conflicts) do
+      captured.has_uncovered_index = captured.has_uncovered_index
+        or not contains(installed[trigger_name(slot, name, "before_" .. op)],
+          conflict_statements(captured, op, condition))
+    end
+  end
+  local is_installed = installed[M.name_prefix(slot) .. name] ~= nil
+    and contains(installed[trigger_name(slot, name, "insert")], trigger_statements(captured, "insert")[2] .. ";")
+  for _, op in ipairs(OPERATIONS) do is_installed = is_installed and installed[trigger_name(slot, name, op)] ~= nil end
+  return captured, is_installed
 end
 
 local function drop_sql(slot, name)
   local sql <const> = {}
   for i, op in ipairs(OPERATIONS) do
     sql[i] = "drop trigger if exists " .. sqlite_session.quote_name(trigger_name(slot, name, op))
+  end
+  for _, op in ipairs(CONFLICT_OPERATIONS) do
+    sql[#sql + 1] = "drop trigger if exists " .. sqlite_session.quote_name(trigger_name(slot, name, "before_" .. op))
   end
   sql[#sql + 1] = "drop table if exists " .. sqlite_session.quote_name(M.name_prefix(slot) .. name)
   return table.concat(sql, ";\n")
@@ -125,7 +185,48 @@ function M.create_triggers(session, slot, captured)
   sql[#sql + 1] = "commit"
   local ok, message, code = session:query(table.concat(sql, ";\n"))
   if not ok then session:query "rollback" end
+  captured.installed = {}
   return ok, message, code
+end
+
+--- Returns the statements that make the triggers that record conflicts match the table's unique indexes.
+---@param slot string
+---@param captured connectors.sqlite.captured_table
+---@return string[]
+function M.conflict_trigger_updates(slot, captured)
+  local sql <const> = {}
+  for _, op in ipairs(CONFLICT_OPERATIONS) do
+    local name <const>, body <const> = trigger_name(slot, captured.name, "before_" .. op), {}
+    for i, condition in ipairs(captured.conflicts) do body[i] = conflict_statements(captured, op, condition) end
+    local wanted <const> = body[1] and ("CREATE TRIGGER %s before %s on %s begin %s end"):format(
+      sqlite_session.quote_name(name), op, sqlite_session.quote_name(captured.name), table.concat(body, " "))
+    if wanted ~= captured.installed[name] then
+      sql[#sql + 1] = "drop trigger if exists " .. sqlite_session.quote_name(name)
+      sql[#sql + 1] = wanted
+    end
+  end
+  return sql
+end
+
+--- Records every row of a table as updated, in short transactions.
+---@param session connectors.sqlite.session
+---@param captured connectors.sqlite.captured_table
+---@return any done
+---@return string? message
+---@return string? code
+function M.record_all_rows(session, captured)
+  local rows, message, code = session:query(([[drop table if exists temp.mycorrizal_keys;
+    create temp table mycorrizal_keys as select %s from %s; select count(*) from temp.mycorrizal_keys]]):format(
+    join_key_columns(captured.keys, "+N as K"), sqlite_session.quote_name(captured.name)))
+  if not rows then return nil, message, code end
+  for first = 1, rows[1][1], RECORDED_ROWS_MAX do
+    if first > 1 then task.sleep(RECORDING_PAUSE) end
+    rows, message, code = session:query(([[insert or replace into %s (op, %s)
+      select 'update', * from temp.mycorrizal_keys where rowid between %d and %d]]):format(
+      captured.change_table, join_key_columns(captured.keys, "K"), first, first + RECORDED_ROWS_MAX - 1))
+    if not rows then return nil, message, code end
+  end
+  return session:query "drop table temp.mycorrizal_keys"
 end
 
 --- Returns the number of a table's latest captured change, or 0 if there is none.

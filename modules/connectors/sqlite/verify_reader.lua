@@ -53,7 +53,7 @@ function M.open(session, batch, wanted)
   end
   for i, name in ipairs(wanted.columns) do
     if not is_existing_column[name:lower()] then missing_columns[#missing_columns + 1] = name end
-    names[i], kinds[i] = quote_name(name), "other"
+    names[i], kinds[i] = quote_name(name), wanted.kinds and wanted.kinds[i] or "other"
   end
   if missing_columns[1] then return nil, nil, missing_columns end
   local order_columns <const> = rows[1][3] == 1 and primary_key or { find_unused_rowid_alias(is_existing_column) }

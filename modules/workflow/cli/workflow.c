@@ -189,7 +189,7 @@ static int verify_command(int argc, char **argv, struct myco_err *err)
 const struct myco_command myco_workflow_verify_command = {.name = "workflow verify",
     .usage = "FILE.lua [TABLE…] [OPTION…]",
     .summary = "compare a synced database with its source",
-    .doc = "Compares the tables of a postgres-changes or mysql-changes source with those of its "
+    .doc = "Compares the tables of a change data capture (CDC) source with those of its "
            "postgres, mysql and sqlite destinations, by checksums. The command only reads. The "
            "workflow can keep running, and the source can keep changing: rows that differ are "
            "checked again after the destination has caught up.\n\n"

@@ -56,6 +56,7 @@ local M <const> = {}
 ---@field schemas (fun(handle: any): table<string, table>?)? See connector/table_schema.lua.
 ---@field copies (fun(handle: any): myco.workflow.copy[])? The unfinished table copies, the current one first.
 ---@field inspect (fun(options: table, context: table): myco.verify.source?, string?)? See verify/databases.lua.
+---@field inspect_rows function? Replaces `inspect` in a source that `verify` supports, but `finish` does not.
 ---@field copy_states (fun(handle: any): table<string, myco.copy_state>?)? See connector/shadow_tables.lua.
 ---@field splits_transaction (fun(handle: any): boolean)? Whether the last batch ends inside a source transaction.
 ---@field resyncs boolean? Whether open() schedules new copies of the tables in `context.resync`.

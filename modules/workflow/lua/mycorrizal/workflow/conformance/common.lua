@@ -33,7 +33,7 @@ function M.new_context(fixture, overrides)
   local context = {
     engine = record.engine(), name = "conformance", step = "it", edge = "it", epoch = 1, once = false, dry = false,
     base = fixture.folder or ".", folder = fixture.folder, positions = {}, stops = {}, batch_size = 1 << 16,
-    log = function() end,
+    log = function() end, remember = function() return true end,
   }
   for name, value in pairs(fixture.context or {}) do context[name] = value end
   for name, value in pairs(overrides) do context[name] = value end

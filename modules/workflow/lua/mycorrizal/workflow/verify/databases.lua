@@ -17,7 +17,7 @@ local NOTES_QUERY <const> = "select home, workflow, edge, part, source from myco
 
 --- What the function `inspect` of a source returns.
 ---@class myco.verify.inspection
----@field engine "postgres"|"mysql"
+---@field engine "postgres"|"mysql"|"sqlite"
 ---@field session any
 ---@field tables myco.verify.table[]
 ---@field mark fun(session: any): any, string? Returns the current end of the source's log.
@@ -59,7 +59,7 @@ end
 function M.open_source(plan, step)
   local context <const> = new_context(plan, step)
   context.unreadable = step.options.table_errors == "pause" and {} or nil
-  local source <const>, message = step.side.inspect(step.options, context)
+  local source <const>, message = (step.side.inspect or step.side.inspect_rows)(step.options, context)
   if not source then return nil, ("%s: %s"):format(step.name, message) end
   source.step, source.reader, source.unreadable = step, M.load_table_reader(source.engine), context.unreadable or {}
   setmetatable(source, { __close = function() source.session:close() end })

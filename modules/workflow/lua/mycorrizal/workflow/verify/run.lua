@@ -102,7 +102,7 @@ local function open_source_table(endpoints, source_table, omitted)
   local source <const>, engine <const> = endpoints.source, record.engine()
   local reader <const>, message = source.reader.open(source.session, engine:batch(BATCH_BYTES_MAX), source_table)
   failure.check(reader, message or "its columns changed during the comparison")
-  if not endpoints.transforms[1] and not omitted then return source_table, reader end
+  if not endpoints.is_inferred and not omitted then return source_table, reader end
   for _, columns in ipairs(endpoints.sql_columns) do
     failure.check(not columns.problems[source_table.name] or nil, columns.problems[source_table.name])
   end
@@ -114,7 +114,7 @@ end
 local function tables_that_arrive(endpoints, tables)
   local arriving <const> = {}
   for _, source_table in ipairs(tables) do
-    if not endpoints.transforms[1] or select(2, open_source_table(endpoints, source_table)):has_rows() then
+    if not endpoints.is_inferred or select(2, open_source_table(endpoints, source_table)):has_rows() then
       arriving[#arriving + 1] = source_table
     end
   end
@@ -130,7 +130,7 @@ local function open_readers(endpoints, source_table, from_clause, omitted)
     record.engine():batch(BATCH_BYTES_MAX), { from = from_clause, columns = expected_table.columns })
   local excused <const>, is_ignored <const> = {}, destination.step.options.columns == "ignore"
   for _, name in ipairs(not omitted and missing_columns or {}) do
-    excused[table_schema.field(name)] = is_ignored or endpoints.transforms[1] and not reader:has_rows(name) or nil
+    excused[table_schema.field(name)] = is_ignored or endpoints.is_inferred and not reader:has_rows(name) or nil
   end
   if next(excused) then return open_readers(endpoints, source_table, from_clause, excused) end
   return expected_table, reader, destination_reader, message, missing_columns
@@ -214,6 +214,8 @@ local function compare_destination(plan, source, step, tables, options)
   if not skip_reason then opened_destination, skip_reason = databases.open_destination(plan, step) end
   local destination <close> = opened_destination
   local endpoints <const> = { source = source, destination = destination, transforms = transforms }
+  -- Without a complete description of the rows, the destination creates tables and columns at their first values.
+  endpoints.is_inferred = transforms and transforms[1] ~= nil or source.engine == "sqlite"
   endpoints.sql_columns = examine_steps(source, transforms, options)
   if destination then endpoints.sources = map_targets_to_sources(source, destination) end
   for _, source_table in ipairs(tables) do
@@ -253,13 +255,15 @@ function M.run(plan, options)
     for _, source in ipairs(opened) do source.session:close() end
   end })
   for _, step in ipairs(plan.steps) do
-    if step.role == "source" and step.side.inspect then
+    if step.role == "source" and (step.side.inspect or step.side.inspect_rows) then
       local source <const>, message = databases.open_source(plan, step)
       if not source then return nil, message end
       sources[#sources + 1] = source
     end
   end
-  if not sources[1] then return nil, "the workflow has no postgres-changes or mysql-changes source" end
+  if not sources[1] then
+    return nil, "the workflow has no postgres-changes, mysql-changes or sqlite-changes source"
+  end
   local selected_names <const>, message, code = select_tables(sources, options.tables)
   if not selected_names then return nil, message, code end
   if not next(selected_names) then return nil, "the workflow's sources have no tables" end

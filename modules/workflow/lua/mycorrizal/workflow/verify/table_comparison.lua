@@ -25,6 +25,7 @@ local LOOKUP_KEY_KINDS <const> = { number = true, text = true, padded = true, uu
 ---@field from string The SQL that follows FROM.
 ---@field filter string? An SQL condition for the rows that are replicated.
 ---@field columns string[]
+---@field kinds string[]? For SQLite, whose reader knows no types: the kind of each column.
 ---@field keys string[]
 ---@field description myco.table_schema?
 ---@field problem string? Why the source cannot read the table.
@@ -32,7 +33,8 @@ local LOOKUP_KEY_KINDS <const> = { number = true, text = true, padded = true, uu
 --- What open() in a connector's verify_reader.lua returns.
 ---@class myco.verify.reader
 ---@field batch any Receives the rows. Their first fields are the wanted columns, in order.
----@field kinds string[] The kind of each column: a key of HASH_KINDS or LOOKUP_KINDS, "computed" or "other".
+---@field kinds string[] The kind of each column: a key of HASH_KINDS or LOOKUP_KINDS, "computed", "untyped" or
+--- "other".
 ---@field names string[] The quoted name of each column.
 ---@field scan fun(self: any): (fun(): integer|false|nil, any) The function reads the next chunk and returns its number
 --- of rows. It returns false after the last chunk, and nil and a message after an error.
@@ -87,6 +89,7 @@ local function scan_tables(pair)
 end
 
 local function hash_kind_of(source_kind, destination_kind, has_casts)
+  if source_kind == "untyped" then return HASH_KINDS[destination_kind] or "text" end
   -- A step's result has the type of its column. A column of SQLite has none, and stores a boolean as a number.
   if source_kind == "computed" then
     return destination_kind == "other" and "number" or destination_kind == "float32" and "float32"

@@ -1,0 +1,96 @@
+-- Follows the changes of a table's definition, which fire no trigger. The source stores the columns that it last saw.
+
+local deep_equal <const> = require "mycorrizal.util.deep_equal"
+local merge_tables <const> = require "mycorrizal.connector.merge_tables"
+local table_errors <const> = require "mycorrizal.connector.table_errors"
+local triggers <const> = require "connectors.sqlite-changes.triggers"
+
+local M <const> = {}
+
+local NEW_INDEX <const> = "%s: rows changed before the triggers covered its new unique index, so rows that REPLACE "
+  .. "deleted may be missing from the changes. Use `workflow resync` to copy the table again, or --from now to continue"
+local OLD_TRIGGERS <const> = "%s: the triggers now also record the rows that REPLACE deletes. Destinations may still "
+  .. "have rows that it deleted earlier: run `workflow verify`, and `workflow resync` if the table differs"
+local NOT_REPEATED <const> = "%s: its columns have changed, but with copy = false, destinations keep the earlier "
+  .. "values of existing rows. Use `workflow resync` to copy the table again"
+
+---@class connectors.sqlite.changes.definition
+---@field columns string[] The name and the type of each column.
+---@field names table<string, true> All names that columns have had. A destination retains dropped columns.
+
+--- Stores the state of the source.
+---@param handle connectors.sqlite.changes
+---@param definitions table<string, connectors.sqlite.changes.definition>
+---@return true?
+---@return string? message
+---@return string? code
+function M.remember(handle, definitions)
+  local ok <const>, message, code =
+    handle.context.remember { replaced = handle.replaced, resyncs = handle.resyncs, definitions = definitions }
+  if ok then handle.definitions = definitions end
+  return ok, message, code
+end
+
+-- Returns the current definition, and whether existing rows may have other values than under the earlier one. A dropped
+-- column cannot be told from one that was replaced by a renamed column, so only appending an empty column is harmless.
+local function compare_columns(earlier, columns)
+  local current <const> = { columns = {}, names = merge_tables(earlier.names) }
+  local has_new_values = #columns < #earlier.columns
+  for i, column in ipairs(columns) do
+    current.columns[i], current.names[column.name:lower()] = ("%s\t%s"):format(column.name, column.type), true
+    local is_empty <const> = not (earlier.columns[i] or earlier.names[column.name:lower()] or column.is_generated)
+      and (column.default or "null"):lower() == "null"
+    has_new_values = has_new_values or current.columns[i] ~= earlier.columns[i] and not is_empty
+  end
+  return current, has_new_values
+end
+
+-- Runs under the write lock, because a trigger for an outdated definition would make the application's writes fail.
+local function update_triggers(handle, name, position)
+  local captured <const>, err, err_code = triggers.inspect_table(handle.session, handle.slot, name)
+  if not captured then return nil, err, err_code end
+  if position and captured.has_uncovered_index then
+    local latest_number <const>, message, code = triggers.latest_number(handle.session, captured)
+    if not latest_number then return nil, message, code end
+    if not handle.definitions[name] then
+      handle.context.log("warn", OLD_TRIGGERS:format(name))
+    elseif latest_number > position.number then
+      return nil, NEW_INDEX:format(name), "EINVAL"
+    end
+  end
+  return handle.session:query(table.concat(triggers.conflict_trigger_updates(handle.slot, captured), ";") .. "; commit")
+end
+
+local function follow_indexes(handle, captured, position)
+  if not triggers.conflict_trigger_updates(handle.slot, captured)[1] then return true end
+  local ok, message, code = handle.session:query "begin immediate"
+  if ok then ok, message, code = update_triggers(handle, captured.name, position) end
+  if not ok then handle.session:query "rollback" end
+  return table_errors.check(handle.context, captured.name, ok, message, code)
+end
+
+--- Adapts the triggers to a table's unique indexes, and records all rows as updated if its columns have new values.
+---@param handle connectors.sqlite.changes
+---@param captured connectors.sqlite.captured_table
+---@param position connectors.sqlite.changes.position? Nil if no record of the table has been delivered.
+---@return any done
+---@return string? message
+---@return string? code
+function M.follow(handle, captured, position)
+  if handle.context.dry then return true end
+  local ok, message, code = follow_indexes(handle, captured, position)
+  if not ok then return nil, message, code end
+  local name <const>, earlier <const> = captured.name, handle.definitions[captured.name]
+  local current <const>, has_new_values = compare_columns(earlier or { columns = {}, names = {} }, captured.columns)
+  if deep_equal(current, earlier) then return true end
+  if earlier and position and has_new_values and not handle.options.copy then
+    handle.context.log("warn", NOT_REPEATED:format(name))
+  elseif earlier and position and has_new_values then
+    handle.context.log("info", name .. ": all rows are delivered again, because its columns have changed")
+    ok, message, code = triggers.record_all_rows(handle.session, captured)
+    if not ok then return nil, message, code end
+  end
+  return M.remember(handle, merge_tables(handle.definitions, { [name] = current }))
+end
+
+return M

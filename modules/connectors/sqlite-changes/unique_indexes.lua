@@ -1,0 +1,102 @@
+-- Builds the conditions with which a trigger finds the rows that conflict with its row `new` in a unique index. REPLACE
+-- deletes such rows without firing the delete trigger: https://www.sqlite.org/lang_conflict.html.
+
+local sqlite_session <const> = require "connectors.sqlite.session"
+
+local M <const> = {}
+
+local quote_name <const>, quote_text <const> = sqlite_session.quote_name, sqlite_session.quote_text
+
+local TERMS_SQL <const> = [[select i.name, t.seqno, t.name, t.coll, (select sql from sqlite_schema
+    where type = 'index' and name = i.name), (select sql from sqlite_schema where type = 'table' and name = %s
+    collate nocase)
+  from pragma_index_list(%s) i, pragma_index_xinfo(i.name) t where i."unique" and i.origin <> 'pk' and t.key
+  order by i.name, t.seqno]]
+
+local CLOSERS <const> = { ["'"] = "'", ['"'] = '"', ["`"] = "`", ["["] = "]", ["--"] = "\n", ["/*"] = "*/" }
+
+-- Returns SQL without its comments, and a copy of that in which quoted text is overwritten with underscores.
+local function mask(sql)
+  local code <const>, masked <const>, at = {}, {}, 1
+  while at <= #sql do
+    local opener <const> = CLOSERS[sql:sub(at, at + 1)] and sql:sub(at, at + 1) or sql:sub(at, at)
+    local last <const> = CLOSERS[opener] and (select(2, sql:find(CLOSERS[opener], at + #opener, true)) or #sql) or at
+    local piece <const> = #opener == 2 and " " or sql:sub(at, last)
+    code[#code + 1], masked[#masked + 1], at = piece, #piece > 1 and ("_"):rep(#piece) or piece, last + 1
+  end
+  return table.concat(code), table.concat(masked)
+end
+
+-- Returns the expressions of a CREATE INDEX statement, and the condition of a partial index. No pragma has them.
+local function parse_index(sql)
+  local code <const>, masked <const> = mask(sql)
+  local first <const>, list <const>, rest <const> = masked:match "%f[(]()(%b())()"
+  local flat <const> = list:sub(2, -2):gsub("%b()", function(group) return ("_"):rep(#group) end):lower()
+  local expressions <const> = {}
+  for at, term in flat:gmatch "()([^,]+)" do
+    local length <const> = (term:find "%s+asc%s*$" or term:find "%s+desc%s*$" or #term + 1) - 1
+    expressions[#expressions + 1] = code:sub(first + at, first + at + length - 1)
+  end
+  return expressions, code:match("^%s*%a+(.+)", rest)
+end
+
+-- REPLACE stores the default instead of a null that the column rejects.
+local function new_value(column)
+  local value <const>, default <const> = "new." .. quote_name(column.name), column.not_null and column.default or ""
+  return (tonumber(default) or default:find "^'") and ("coalesce(%s, %s)"):format(value, default) or value
+end
+
+local function mentioned_columns(columns, sql)
+  local mentioned <const>, words <const> = {}, (" %s "):format(sql:lower())
+  for _, column in ipairs(columns) do
+    if words:find("[^%w_]" .. column.name:lower():gsub("%p", "%%%0") .. "[^%w_]") then
+      mentioned[#mentioned + 1] = column
+    end
+  end
+  return mentioned
+end
+
+-- Returns the value of an expression for the row `new`. It names few columns, because SQLite cannot drop a column that
+-- a trigger names. It must name the inputs of generated columns, or a BEFORE UPDATE trigger computes those from nulls.
+local function new_result(columns, expression, table_sql)
+  local inputs, fields = expression, { "1" }
+  for _, column in ipairs(mentioned_columns(columns, expression)) do
+    local code <const>, masked <const> = mask(column.is_generated and table_sql or "")
+    for first, last in masked:lower():gmatch "%f[%w]as%s*()%b()()" do
+      inputs = inputs .. code:sub(first --[[@as integer]], last - 1)
+    end
+  end
+  for i, column in ipairs(mentioned_columns(columns, inputs)) do
+    fields[i] = ("%s as %s"):format(new_value(column), quote_name(column.name))
+  end
+  return ("(select %s from (select %s))"):format(expression, table.concat(fields, ", "))
+end
+
+--- Returns one condition for each unique index of a table, except for its primary key.
+---@param session connectors.sqlite.session
+---@param name string
+---@param columns connectors.sqlite.captured_column[]
+---@return string[]?
+---@return string? message
+---@return string? code
+function M.conflict_conditions(session, name, columns)
+  local rows <const>, message, code = session:query(TERMS_SQL:format(quote_text(name), quote_text(name)))
+  if not rows then return nil, message, code end
+  local conditions <const>, by_name <const>, expressions = {}, {}, {}
+  for _, column in ipairs(columns) do by_name[column.name] = column end
+  for _, row in ipairs(rows) do
+    local number <const>, column <const> = row[2] + 1, by_name[row[3]]
+    if number == 1 then
+      local partial
+      if row[5] then expressions, partial = parse_index(row[5]) end
+      conditions[#conditions + 1] = ("(%s)"):format(partial or "1")
+    end
+    local term <const> = column and quote_name(column.name) or expressions[number]
+    local value <const> = column and not column.is_generated and new_value(column) or new_result(columns, term, row[6])
+    conditions[#conditions] = ("%s and (%s) = %s collate %s"):format(
+      conditions[#conditions], term, value, quote_name(row[4]))
+  end
+  return conditions
+end
+
+return M

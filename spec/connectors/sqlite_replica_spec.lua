@@ -1,0 +1,186 @@
+-- A replica must equal its SQLite source after statements that change rows without firing triggers: ALTER TABLE, and
+-- the deletes of REPLACE. REPLICA_SEEDS=1-50 selects other seeds.
+
+local helper <const> = require "spec.support.helper"
+local workflow <const> = require "spec.support.workflow_once"
+
+local FIRST_SEED <const>, LAST_SEED <const> = (os.getenv "REPLICA_SEEDS" or "1-1"):match "^(%d+)%-(%d+)$"
+local STEPS <const> = [[{ "sqlite-changes", path = "shop.db", tables = { "t" }, triggers = true, %s },
+  { "sqlite", path = "copy.db", key = "id", create = true }]]
+local TABLE <const> = "create table t (id integer primary key, a text, b int%s);"
+local ROWS <const> = "insert into t (id, a, b) values (1, 'x', 1), (2, 'y', 2), (3, 'z', 3);"
+
+local UNIQUE_SCHEMAS <const> = {
+  ["a column"] = TABLE:format ", unique (a)",
+  ["two indexes"] = TABLE:format ", unique (a collate nocase), unique (b)",
+  ["two columns"] = TABLE:format ", unique (a, b)":gsub(";", " without rowid;"),
+  ["a default"] = "create table t (id integer primary key, a text not null default 'x' unique, b int);",
+  ["a generated column"] = TABLE:format ", g as (lower(a) || (b % 2)), unique (g)",
+  ["an expression"] = TABLE:format "" .. [[create unique index "i (" on t (replace(lower([a]), ',', ')') desc, -- (,
+    b % 2 /* ' */) where t.b > 1 -- end]],
+}
+
+local MIGRATIONS <const> = {
+  "alter table t add c text not null default 'free'",
+  "alter table t add d as (id * 2)",
+  "alter table t rename a to e",
+  "alter table t rename e to x; alter table t rename c to e; alter table t rename x to c",
+  "alter table t drop b",
+  "alter table t add b int",
+  "alter table t add f",
+  "alter table t drop c; alter table t rename e to c",
+}
+
+describe("a replica of a SQLite table", function()
+  local folder
+
+  before_each(function() folder = helper.new_folder() end)
+  after_each(function() helper.remove(folder) end)
+
+  local function ask(sql, file, command)
+    local ran <const> = helper.run_program {
+      "sqlite3", "-cmd", command or ".timeout 60000", ("%s/%s"):format(folder, file or "shop.db"), sql,
+    }
+    assert.equal(0, ran.status, ran.err)
+    return (ran.out:gsub("\n$", ""))
+  end
+
+  local function command(name, ...) return helper.run { "workflow", name, folder .. "/flow.lua", ... } end
+
+  local function sync(sql, options)
+    ask(sql)
+    return (select(2, workflow.succeed(folder, STEPS:format(options or ""))))
+  end
+
+  -- A column that has only nulls may be missing in the replica.
+  local function assert_equal(what)
+    for column in ask "select name from pragma_table_xinfo('t')":gmatch "[^\n]+" do
+      local sql <const> = ("select id, %s from t where %s is not null order by id"):format(column, column)
+      local has_column <const> = ask(("select 1 from pragma_table_info('t') where name = '%s'"):format(column),
+        "copy.db") == "1"
+      assert.equal(ask(sql), has_column and ask(sql, "copy.db") or "", ("%s after %s"):format(column, what))
+    end
+    assert.matches("^t: equal", command "verify".out)
+  end
+
+  local function random_replacements()
+    local statements <const> = {}
+    for i = 1, 6 do
+      local a <const>, b <const> = ({ "'x'", "'X'", "'y'", "'z'", "null" })[math.random(5)], math.random(4)
+      statements[i] = ({
+        ("insert or replace into t (a, b, id) values (%s, '%d', %d)"):format(a, b, math.random(20)),
+        ("insert or ignore into t (a, b, id) values (%s, %d, %d)"):format(a, b, math.random(20)),
+        ("update or replace t set a = %s where id %% 3 = %d"):format(a, math.random(0, 2)),
+        ("update or replace t set b = %d where id %% 3 = %d"):format(b, math.random(0, 2)),
+      })[math.random(4)]
+    end
+    return table.concat(statements, ";")
+  end
+
+  for seed = tonumber(FIRST_SEED), tonumber(LAST_SEED) do
+    for name, schema in pairs(UNIQUE_SCHEMAS) do
+      it(("loses the rows that REPLACE deletes for %s, seed %d"):format(name, seed), function()
+        math.randomseed(seed, #name)
+        ask(schema)
+        sync(ROWS)
+        local rows <const> = "select id, a, b from t order by id"
+        for round = 1, 7 do
+          local sql <const> = ({
+            "update or replace t set a = 'x' where id = 3", "insert or replace into t (id, a, b) values (4, null, 3)",
+            "insert or replace into t (id, a, b) values (5, 'y', 2)",
+          })[round] or random_replacements()
+          sync(sql)
+          assert.equal(ask(rows), ask(rows, "copy.db"), sql)
+        end
+        local plan <const> = ask("insert or ignore into t (id, a, b) values (99, 'q', 9)", nil, ".eqp trigger")
+        assert.not_matches("SCAN [tm]", plan)
+      end)
+    end
+
+    it("follows changes of the columns, seed " .. seed, function()
+      math.randomseed(seed)
+      sync(TABLE:format "" .. ROWS .. "insert into t values (4, 'w', 4)")
+      for _, migration in ipairs(MIGRATIONS) do
+        sync(("delete from t where id = %d; %s; insert into t (id) select max(id) + 1 from t"):format(
+          math.random(3, 9), migration))
+        assert_equal(migration)
+      end
+    end)
+  end
+
+  it("follows a migration while the workflow runs, and is verified meanwhile", function()
+    sync(TABLE:format ", unique (a)" .. ROWS, "every = '20ms'")
+    local process <const> = helper.spawn { helper.build .. "/bin/mycorrizal", "workflow", "run", folder .. "/flow.lua" }
+    finally(function()
+      process:kill "sigkill"
+      process:wait_end()
+    end)
+    ask "update t set b = 7"
+    helper.wait_until("the update", 60, function() return ask("select min(b) from t", "copy.db") == "7" end)
+    ask "begin immediate; alter table t rename a to c; insert or replace into t values (4, 'y', 4); commit"
+    helper.wait_until("the renamed column", 60, function()
+      return ask("select * from t where id = 1", "copy.db") == "1|x|7|x"
+    end)
+    ask "update t set b = 8"
+    assert.equal("t: equal (3 rows)\n", command "verify".out)
+    ask("update t set b = 0 where id = 1", "copy.db")
+    assert.matches("different: 1 changed", command "verify".out)
+  end)
+
+  it("receives every row of a large table again", function()
+    sync(TABLE:format "" .. [[with recursive n(i) as (select 1 union all select i + 1 from n where i < 50001)
+      insert into t (id) select i from n]])
+    sync "alter table t add c default 1"
+    assert.equal("50001", ask("select sum(c) from t", "copy.db"))
+  end)
+
+  it("is unchanged, and the workflow stops, if the key column is renamed", function()
+    sync(TABLE:format "" .. ROWS)
+    ask "alter table t rename id to number"
+    local ran <const> = workflow.run(folder, STEPS:format "")
+    assert.equal(1, ran.status, ran.err)
+    assert.equal("1\n2\n3", ask("select id from t", "copy.db"))
+    assert.matches("no value for the key column id", ran.err)
+  end)
+
+  it("only warns of changed columns with copy = false", function()
+    sync(TABLE:format "" .. ROWS, "copy = false")
+    local log <const> = sync("alter table t add c default 1; insert into t (id) values (4)", "copy = false")
+    assert.matches("t: its columns have changed", log)
+    assert.equal("4", ask("select id from t", "copy.db"))
+  end)
+
+  it("stops if rows may have been replaced before the triggers knew a unique index", function()
+    sync(TABLE:format "" .. ROWS)
+    sync "create unique index b on t (b)"
+    sync "insert or replace into t values (4, 'w', 1)"
+    assert_equal "an index without changes"
+    ask "create unique index a on t (a); insert or replace into t values (5, 'y', 5)"
+    for _ = 1, 2 do
+      local ran <const> = workflow.run(folder, STEPS:format "")
+      assert.equal(1, ran.status)
+      assert.matches("t: rows changed before the triggers covered its new unique index.*resync", ran.err)
+    end
+    assert.equal(0, command("resync", "t").status)
+    sync "drop index b"
+    sync "alter table t drop b; insert or replace into t values (6, 'z')"
+    assert_equal "a resync"
+  end)
+
+  for name, rebuild in pairs {
+    ["stay on the renamed table"] = "alter table t rename to old;" .. TABLE:format "" .. ROWS,
+    ["record another key"] = [[drop table t; create table t (id int, a text, b int, primary key (id, b)); $triggers;
+      insert into t values (1, 'new', 1)]],
+  } do
+    it("stops if the triggers of a rebuilt table " .. name, function()
+      sync(TABLE:format "" .. ROWS)
+      ask((rebuild:gsub("%$triggers", ask "select group_concat(sql, ';') from sqlite_schema where type = 'trigger'")))
+      local ran <const> = workflow.run(folder, STEPS:format "")
+      assert.equal(1, ran.status)
+      assert.matches("changes may be missing. Use --from start", ran.err, 1, true)
+      assert.equal(0, command("run", "--once", "--from", "start", "--yes").status)
+      sync "update t set a = 'later'"
+      assert_equal "a new copy"
+    end)
+  end
+end)

@@ -220,6 +220,7 @@ static bool encodes_equally(lua_State *L, int copy, int other)
     if (type != lua_type(L, other)) return false;
     if (type == LUA_TNUMBER && !lua_isinteger(L, copy)) {
         lua_Number a = lua_tonumber(L, copy), b = lua_tonumber(L, other);
+        /* NOLINTNEXTLINE(bugprone-suspicious-memory-comparison): the encoding has all bits */
         return !lua_isinteger(L, other) && memcmp(&a, &b, sizeof a) == 0;
     }
     if (type == LUA_TNUMBER && !lua_isinteger(L, other)) return false;

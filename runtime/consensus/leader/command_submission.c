@@ -323,7 +323,9 @@ void myco_commands_receive(
     const struct myco_state *state = commands->events.state;
     if (sender_join_is_pending(commands, &head)) {
         send_rejection(commands, from, head.sequence, NULL);
-    } else if (validate_command_if_leader(commands, payload, &err)) {
+        return;
+    }
+    if (validate_command_if_leader(commands, payload, &err)) {
         send_rejection(commands, from, head.sequence, err.code == MYCO_EUNAVAILABLE ? NULL : &err);
     } else if (myco_raft_log_is_leader(commands->log) && state &&
                myco_state_check_command(state, payload, &err)) {

@@ -83,11 +83,11 @@ static bool forked_child_listens(void)
 {
     int status, listens = 0;
     pid_t child = fork();
-    for (int fd = 0; child == 0; fd++) {
+    if (child != 0) return waitpid(child, &status, 0) != child || status != 0;
+    for (int fd = 0;; fd++) {
         getsockopt(fd, SOL_SOCKET, SO_ACCEPTCONN, &listens, &(socklen_t){sizeof listens});
         if (listens || fd == 1024) _exit(listens);
     }
-    return waitpid(child, &status, 0) != child || status != 0;
 }
 
 int main(int argc, char **argv)

@@ -7,7 +7,8 @@
 
 #define MUST(call) ((call) ? bail_out("failed: %s", #call) : (void)0)
 #define RUN_UNTIL(condition)                                                                       \
-    for (unsigned waited_ms = 0; !(condition);) {                                                  \
+    for (unsigned waited_ms = 0;;) {                                                               \
+        if (condition) break;                                                                      \
         if (myco_callback_queue_run(queue) == 0) uv_sleep(1), waited_ms++;                         \
         if (waited_ms > KIT_WAIT_MS) bail_out("timed out: %s", #condition);                        \
     }

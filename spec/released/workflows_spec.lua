@@ -47,8 +47,10 @@ local function check_release(version, archive)
       workflows.query(own, "app.db", sql)
       return workflows.run(helper.build .. "/bin/mycorrizal", own, "changes")
     end
-    local log <const> = change("create unique index i on events (type, day);" .. workflows.AFTER)
-    assert.matches("events: .*workflow verify", log)
+    local has_old_triggers <const> = version == "83fa7ee6" or version == "615006f8"
+    local log <const> = change "create unique index i on events (type, day)"
+    assert.equal(has_old_triggers, log:find "events: .*workflow verify" ~= nil)
+    change(workflows.AFTER)
     change "insert or replace into events values (4, 3, 'orders', '2026-01-01', 1)"
     assert.equal("2\n3\n4\n", workflows.query(own, "copy.db", "select id from changes order by id"))
   end)
@@ -64,7 +66,7 @@ local function check_release(version, archive)
   it("gives a new Parquet directory its own types, unless the values fit those that all directories shared", function()
     if parquet.why_not() then return pending(parquet.why_not()) end
     continue "lake"
-    local second <const> = version == "83fa7ee6" and "int64 [2]" or "double [2.0]"
+    local second <const> = version == "615006f8" and "double [2.0]" or "int64 [2]"
     assert.equal(("double [0.5]\n%s\nstring ['text']\n"):format(second), parquet.python(folder, [[
       for path in sorted(glob.glob("lake/*/*/*.parquet")):
         values = pq.ParquetFile(path).read()["value"]

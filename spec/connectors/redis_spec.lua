@@ -114,7 +114,7 @@ describe("redis", function()
       helper.remove(folder)
     end)
     local lines, total <const> = {}, 20000
-    for id = 1, total do lines[id] = ("rpush jobs '{\"id\":%d}'"):format(id) end
+    for id = 1, total - 1 do lines[id] = ("rpush jobs '{\"id\":%d}'"):format(id) end
     server:tell("multi\n" .. table.concat(lines, "\n") .. "\nexec\n")
     server:ask("config", "set", "appendfsync", "always") -- else it may forget its last second, and the workflow ends
     helper.write(folder .. "/jobs.lua", ([[return {
@@ -138,6 +138,8 @@ describe("redis", function()
       run:kill "sigkill"
       run:wait_end()
     end
+    -- Only the last run can deliver this record, so it has installed its signal handlers before it is stopped.
+    server:ask("rpush", "jobs", ('{"id":%d}'):format(total))
     last = helper.spawn(argv)
     helper.wait_until("all records", 60, function()
       assert(not last.status, last.err)

@@ -2,6 +2,7 @@ local core = require "mycorrizal.core"
 local helper = require "spec.support.helper"
 local later = require "mycorrizal.cytoplasm.scheduling"
 local task = require "mycorrizal.task"
+local uv = require "luv"
 
 describe("things kept for later", function()
   local folder, node, cytoplasm, jobs
@@ -20,13 +21,15 @@ describe("things kept for later", function()
   -- ── Delayed messages ──
 
   it("publishes a message after its delay, once, with an id", function()
-    local seen = {}
-    local _ <close> = assert(cytoplasm:subscribe("later.*", function(msg) seen[#seen + 1] = msg end))
+    local seen, elapsed_ms, start_ns = {}, {}, uv.hrtime()
+    local _ <close> = assert(cytoplasm:subscribe("later.*", function(msg)
+      seen[#seen + 1], elapsed_ms[msg.subject] = msg, (uv.hrtime() - start_ns) / 1e6
+    end))
     local id = assert(cytoplasm:publish("later.b", { n = 2 }, { delay = "120ms" }))
     assert(cytoplasm:publish("later.a", "first", { delay = "40ms", id = "mine" }))
     helper.wait_until("both", 20, function() return #seen == 2 end)
-    -- A slow disk can make either message the first to be due.
-    assert.is_true(tonumber(seen[1].id:match "%d+$") <= tonumber(seen[2].id:match "%d+$"))
+    -- A slow disk can make either message arrive first. Due times are whole milliseconds.
+    assert.is_true(elapsed_ms["later.a"] >= 38 and elapsed_ms["later.b"] >= 118)
     table.sort(seen, function(a, b) return a.subject < b.subject end)
     assert.same({ "first", { n = 2 } }, { seen[1].data, seen[2].data })
     assert.matches("^d/mine@%d+$", seen[1].id)

@@ -19,6 +19,7 @@ struct store_response {
     struct myco_buf *bytes;
     struct backup_manifest_entry *list;
     size_t manifest_count;
+    uint64_t newest_epoch; /* Includes the epochs that are reserved, but have no manifest. */
     struct myco_manifest *manifest;
     struct myco_cluster_marker_summary markers;
 };
@@ -53,9 +54,9 @@ static void on_manifests_listed(
     response->list = myco_alloc((count + 1) * sizeof *response->list);
     for (size_t i = 0; i < count; i++) {
         struct backup_manifest_entry *entry = &response->list[response->manifest_count];
-        if (!myco_manifest_key_parse(infos[i].key, &entry->epoch, &entry->sequence) ||
-            entry->sequence == 0)
-            continue;
+        if (!myco_manifest_key_parse(infos[i].key, &entry->epoch, &entry->sequence)) continue;
+        response->newest_epoch = entry->epoch;
+        if (entry->sequence == 0) continue;
         strcpy(entry->key, infos[i].key);
         entry->modified_ms = infos[i].modified_ms;
         response->manifest_count++;
@@ -82,12 +83,19 @@ static void on_chain_result(
     set_result(status, message, response);
 }
 
-/* Claims new incarnations in the store until one exceeds `above`. The restored records may come
- * from a later incarnation than this store has seen, and their epochs must never be reused. */
+/* Claims new incarnations until one exceeds `above` and those of the store's epochs, which must
+ * never be reused. The claims can lag behind both: the restored records may come from another
+ * store, and `mycorrizal recover` raises the incarnation without a claim. */
 static int claim_incarnation(struct backup_store *store, struct myco_chain *chain, uint64_t cluster,
     uint64_t above, uint64_t *incarnation, struct myco_err *err)
 {
-    for (*incarnation = 0; *incarnation <= above;) {
+    struct store_response listing = {.err = err};
+    store->node_store.object->ops->list(
+        store->node_store.object, "m/", on_manifests_listed, &listing);
+    int rc = wait_for_response(store, &listing);
+    myco_free(listing.list);
+    if (rc) return rc;
+    for (*incarnation = 0; *incarnation <= above || *incarnation <= listing.newest_epoch >> 48;) {
         struct myco_manifest claim = {0};
         struct store_response response = {.err = err, .manifest = &claim};
         myco_chain_claim_incarnation(chain, cluster, on_chain_result, &response);

@@ -99,14 +99,11 @@ static int restore_into_target_store(struct backup_command *backup, struct backu
     struct myco_manifest newest = {0};
     uint64_t incarnation = 0;
     bool in_place = target == &backup->store;
-    /* The new incarnation must exceed every manifest's, as the store's record may be lost. */
-    uint64_t max_incarnation =
-        in_place ? backup->manifests[backup->manifest_count - 1].epoch >> 48 : 0;
-    if (max_incarnation < manifest->incarnation) max_incarnation = manifest->incarnation;
     struct myco_slice marker_text = myco_str("incomplete copy\n");
     int rc = in_place ? 0 : backup_store_put(target, INCOMPLETE_COPY_KEY, marker_text, 0, err);
     if (rc == 0)
-        rc = backup_take_over(target, chain, max_incarnation, in_place, &incarnation, &newest, err);
+        rc = backup_take_over(
+            target, chain, manifest->incarnation, in_place, &incarnation, &newest, err);
     if (rc == 0) myco_chain_cancel_drops_with_prefix(chain, SEGMENT_KEY_PREFIX);
     if (rc == 0 && !in_place)
         rc = backup_read_segments(&backup->store, manifest, copy_segment, &copy_state);

@@ -98,6 +98,21 @@ describe("a recovered node that is older than the backup", function()
     assert.matches("that this cluster no longer has", cluster:log("c"), 1, true)
   end)
 
+  -- `recover` raises the incarnation without the store, where only the key that reserves the epoch then shows it.
+  it("can be restored if it is lost between its takeover of the backup and its first manifest", function()
+    if s3_module.why_not() then return pending(s3_module.why_not()) end
+    local s3 <const> = s3_module.start()
+    finally(function() s3:stop() end)
+    recover(s3:url "takeover")
+    s3.fault = function(head) return head:find "^PUT [^ ]*/m/0002%x+/0+1[ ?]" and "busy" or nil end
+    cluster:start({ "c" }, { expect = false })
+    helper.wait_until("the first manifest", 30, function() return s3.counts.busy end)
+    cluster:stop("c", "sigkill")
+    s3.fault = function() end
+    restore()
+    assert.equal(20, count "orders")
+  end)
+
   it("stops if it served before it could read the backup", function()
     if s3_module.why_not() then return pending(s3_module.why_not()) end
     local s3 <const> = s3_module.start()

@@ -185,13 +185,14 @@ describe("an application after workflow finish", function()
     assert.same({}, sync:finish(0).statement)
   end)
 
-  it("is told to run a workflow that has never run", function()
+  it("is told to run a workflow that has never run, and waits for its start", function()
     local from <const> = maria:fresh "blog"
     from:ask(POSTS)
     local sync <close> = finish.new(FROM_MYSQL .. TO_POSTGRES, from.url, '"blog.*"', to.url, "")
-    local out <const>, err <const> = sync:run(3, "finish")
-    assert.equal("", out)
-    assert.matches("has not run.*mycorrizal workflow run", err)
+    local finishing <const> = sync:start "finish"
+    helper.wait_until("the remedy", 30, function() return (finishing.out .. finishing.err):find "`workflow run`" end)
+    sync:start "run"
+    assert.equal(0, finishing:wait_end(), finishing.err)
   end)
 
   it("learns first what behaves differently, and reads each kind of note once", function()

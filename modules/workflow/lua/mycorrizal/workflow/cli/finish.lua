@@ -53,7 +53,6 @@ local function finish(file, plan, options, report)
   local ok <const>, message = finish_run.run(plan, {
     is_dry_run = options.dry_run ~= nil, has_run = has_run, timeout_ms = text.duration_ms(options.patience or "30s"),
     combines_notes = not options.json,
-    may_be_starting = function() return options.patience ~= nil or directory.exists(path) end,
     has_requests = function() return data_directory.list_request_files(path)[1] ~= nil end,
     report = function(event)
       failure_count = failure_count + (event.event == "failed" and 1 or 0)

@@ -25,7 +25,7 @@ end
 
 -- Returns why the destination has not caught up, or nil.
 local function obstacle(source, destination, positions, mark)
-  if not next(positions) then return "it has not received anything" end
+  if not next(positions) then return "it has not received anything from `workflow run`" end
   for _, source_table in ipairs(source.tables) do
     if source.is_copying(positions, source_table.name) then
       return ("the copy of %s has not finished"):format(source_table.name)
@@ -63,10 +63,6 @@ local function wait_for_rows(source, destination, options)
   local mark, last_positions, last_reason, advanced_ms
   while true do
     local positions <const> = failure.check(destination:positions())
-    if not next(positions) and not options.may_be_starting() then
-      failure.check(nil, "it has not received anything, and the workflow has not run in this data directory. Start it "
-        .. "with `mycorrizal workflow run` first. If it is just starting, specify --patience to wait for it")
-    end
     local has_requests <const> = options.has_requests()
     if not has_requests then stop_if_paused(source, destination) end
     -- A run with --once has delivered everything, but need not store a position for the rest of the source's log.

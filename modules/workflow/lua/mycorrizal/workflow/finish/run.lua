@@ -17,7 +17,6 @@ local DDL_TIMEOUT_S <const> = 7 * 86400 -- Building an index can take much longe
 ---@field is_dry_run boolean
 ---@field combines_notes boolean
 ---@field has_run boolean The workflow was stopped, and has just been run to the end of its input.
----@field may_be_starting fun(): boolean Returns whether to wait for a destination that has received nothing.
 ---@field has_requests fun(): boolean Returns whether resync requests are waiting for the workflow.
 ---@field timeout_ms number
 ---@field report fun(event: table) The field `event` is "waiting", "statement", "failed" or "note".

@@ -150,17 +150,15 @@ describe("a replica of a SQLite table", function()
     assert.equal("4", ask("select id from t", "copy.db"))
   end)
 
-  it("stops if rows may have been replaced before the triggers knew a unique index", function()
+  it("warns if rows may have been replaced before the triggers knew a unique index", function()
     sync(TABLE:format "" .. ROWS)
     sync "create unique index b on t (b)"
     sync "insert or replace into t values (4, 'w', 1)"
     assert_equal "an index without changes"
     ask "create unique index a on t (a); insert or replace into t values (5, 'y', 5)"
-    for _ = 1, 2 do
-      local ran <const> = workflow.run(folder, STEPS:format "")
-      assert.equal(1, ran.status)
-      assert.matches("t: rows changed before the triggers covered its new unique index.*resync", ran.err)
-    end
+    assert.matches("t: .*REPLACE.*workflow verify.*workflow resync", sync "")
+    assert.not_matches("REPLACE", sync "")
+    assert.equal(1, command("verify").status)
     assert.equal(0, command("resync", "t").status)
     sync "drop index b"
     sync "alter table t drop b; insert or replace into t values (6, 'z')"

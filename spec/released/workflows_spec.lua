@@ -47,9 +47,7 @@ local function check_release(version, archive)
       workflows.query(own, "app.db", sql)
       return workflows.run(helper.build .. "/bin/mycorrizal", own, "changes")
     end
-    local has_old_triggers <const> = version == "83fa7ee6" or version == "615006f8"
-    local log <const> = change "create unique index i on events (type, day)"
-    assert.equal(has_old_triggers, log:find "events: .*workflow verify" ~= nil)
+    assert.matches("events: .*workflow verify", (change "create unique index i on events (type, day)"))
     change(workflows.AFTER)
     change "insert or replace into events values (4, 3, 'orders', '2026-01-01', 1)"
     assert.equal("2\n3\n4\n", workflows.query(own, "copy.db", "select id from changes order by id"))

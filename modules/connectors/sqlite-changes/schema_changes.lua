@@ -7,10 +7,9 @@ local triggers <const> = require "connectors.sqlite-changes.triggers"
 
 local M <const> = {}
 
-local NEW_INDEX <const> = "%s: rows changed before the triggers covered its new unique index, so rows that REPLACE "
-  .. "deleted may be missing from the changes. Use `workflow resync` to copy the table again, or --from now to continue"
-local OLD_TRIGGERS <const> = "%s: the triggers now also record the rows that REPLACE deletes. Destinations may still "
-  .. "have rows that it deleted earlier: run `workflow verify`, and `workflow resync` if the table differs"
+local NEW_INDEX <const> = "%s: the triggers did not yet cover all its unique indexes, so destinations may still have "
+  .. "rows that REPLACE deleted. If the application uses REPLACE, run `workflow verify`, and `workflow resync` if the "
+  .. "table differs"
 local NOT_REPEATED <const> = "%s: its columns have changed, but with copy = false, destinations keep the earlier "
   .. "values of existing rows. Use `workflow resync` to copy the table again"
 
@@ -49,15 +48,7 @@ end
 local function update_triggers(handle, name, position)
   local captured <const>, err, err_code = triggers.inspect_table(handle.session, handle.slot, name)
   if not captured then return nil, err, err_code end
-  if position and captured.has_uncovered_index then
-    local latest_number <const>, message, code = triggers.latest_number(handle.session, captured)
-    if not latest_number then return nil, message, code end
-    if not handle.definitions[name] then
-      handle.context.log("warn", OLD_TRIGGERS:format(name))
-    elseif latest_number > position.number then
-      return nil, NEW_INDEX:format(name), "EINVAL"
-    end
-  end
+  if position and captured.has_uncovered_index then handle.context.log("warn", NEW_INDEX:format(name)) end
   return handle.session:query(table.concat(triggers.conflict_trigger_updates(handle.slot, captured), ";") .. "; commit")
 end
 

@@ -239,8 +239,10 @@ describe("persistence to S3", function()
   s3_it("corrects a clock that is two hours off", function()
     local library = io.popen("ls /usr/lib/*/faketime/libfaketime.so.1 2>/dev/null"):read()
     if not library then return pending("libfaketime is not installed: run scripts/setup") end
+    -- With its "monotonic fix", libfaketime ends every timed wait on a condition variable immediately.
     local program = helper.write(folder .. "/program", ("#!/bin/sh\nexec env LD_PRELOAD=%s FAKETIME=+2h "
-      .. "FAKETIME_DONT_FAKE_MONOTONIC=1 %s/bin/mycorrizal \"$@\"\n"):format(library, helper.build))
+      .. "FAKETIME_DONT_FAKE_MONOTONIC=1 FAKETIME_FORCE_MONOTONIC_FIX=0 %s/bin/mycorrizal \"$@\"\n")
+      :format(library, helper.build))
     assert(os.execute("chmod +x " .. program))
     survives("skewed", function() end, program)
     local log <close> = assert(io.open(folder .. "/api-1.log"))

@@ -15,7 +15,7 @@ local WAIT_S <const> = 90
 
 describe("a cluster of one node of the port and two Linux nodes", function()
   local cluster, is_writing
-  local acknowledged <const>, counts <const> = {}, {}
+  local acknowledged <const>, counts <const>, connections <const> = {}, {}, {}
 
   local function start(names)
     for _, name in ipairs(names) do cluster:spawn(name, { program = name == "port" and port.program "mycorrizal" }) end
@@ -30,6 +30,7 @@ describe("a cluster of one node of the port and two Linux nodes", function()
     local number = 0
     while is_writing do
       local connection <const> = client.connect(cluster.nodes[name].admin)
+      connections[name] = connection
       while is_writing and connection and not connection.ended do
         number = number + 1
         local key <const>, value <const> = ("%s-%d"):format(name, number), ("é%d"):format(number):rep(number % 50 + 1)
@@ -41,6 +42,13 @@ describe("a cluster of one node of the port and two Linux nodes", function()
       end
       if connection then connection:close() end
       task.sleep "50ms"
+    end
+  end
+
+  -- Wine's server can keep the socket of a killed process open, so that a pending request would never end.
+  local function disconnect(names)
+    for _, name in ipairs(names) do
+      if connections[name] then connections[name]:close() end
     end
   end
 
@@ -84,6 +92,7 @@ describe("a cluster of one node of the port and two Linux nodes", function()
     finally(function()
       is_writing = false
       cluster:close()
+      disconnect(NAMES)
       for _, writer in ipairs(writers) do writer:join() end
     end)
     start(NAMES)
@@ -98,6 +107,7 @@ describe("a cluster of one node of the port and two Linux nodes", function()
       wait_for_two_replicas()
       wait_for_writes()
       assert.equal(128 + 9, cluster:stop(victim, "sigkill"))
+      disconnect { victim }
       wait_for_writes()
       assert_nothing_lost(NAMES[i % #NAMES + 1])
       start { victim }
@@ -106,6 +116,7 @@ describe("a cluster of one node of the port and two Linux nodes", function()
     wait_for_two_replicas()
     for _, name in ipairs(NAMES) do cluster.nodes[name].process:kill "sigkill" end
     for _, name in ipairs(NAMES) do cluster:wait_end(name) end
+    disconnect(NAMES)
     start(NAMES)
     wait_for_writes()
     for _, name in ipairs(NAMES) do assert_nothing_lost(name) end

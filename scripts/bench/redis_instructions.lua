@@ -34,11 +34,13 @@ local function start(kind)
   return self
 end
 
--- Returns the instructions since the previous call.
+-- Returns the instructions since the previous call. The Lua tasks that timers wake, such as the health check, run
+-- after those timers. They are subtracted, because a slow machine has them in every sample.
 function Counter:take()
   self.server:ask("lcs", "no-key", "no-key")
   self.dumps = self.dumps + 1
-  return callgrind.total(callgrind.take_dump(self.server.folder, self.dumps))
+  local dump <const> = callgrind.take_dump(self.server.folder, self.dumps)
+  return callgrind.total(dump) - (callgrind.callees(dump, "on_luv_callback").myco__state_call or 0)
 end
 
 -- Returns the instructions per command of `run`, which returns its number of commands. `prepare` is not counted.

@@ -59,7 +59,7 @@ return {
       { "scripts/bench/slow 1 5000" },
       { "scripts/bench/steady --seconds 2 strings jobs", report = "\nstrings [^\n]* m%a+\njobs [^\n]* m%a+\n" },
       { "scripts/bench/streams --rounds 1 --one 20 --many 500" },
-      { "scripts/bench/clients 5" },
+      { "scripts/bench/clients 5", report = "\ngoal +p99 " },
       { "scripts/bench/swaps 20" },
       { "scripts/bench/ordered 10000 1" },
       { "scripts/bench/table 1" },

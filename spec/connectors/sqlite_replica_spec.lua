@@ -108,6 +108,39 @@ describe("a replica of a SQLite table", function()
     end)
   end
 
+  for _, index in ipairs { "(a)", "(b, a)", "(lower(a))", "(b) where a is not null", "(a) where rowid > 1" } do
+    it("lets one migration drop a column and the unique index " .. index, function()
+      sync(TABLE:format "" .. ROWS .. "create unique index i on t " .. index)
+      sync "insert or replace into t values (4, 'y', 2)"
+      assert_equal "a replacement"
+      sync "drop index i; alter table t drop a; insert into t values (5, 1); update t set b = 3 where id = 4"
+      assert_equal "the migration"
+    end)
+  end
+
+  it("does not make writes scan the table after a unique index is dropped", function()
+    sync(TABLE:format "" .. [[create unique index i on t (a);
+      with recursive n(i) as (select 1 union all select i + 1 from n where i < 1000)
+      insert into t select i, i, i from n]])
+    ask "drop index i"
+    for _, sql in ipairs { "insert into t values (0, 'x', 0)", "update t set a = 'y' where id = 0" } do
+      assert.is_true(tonumber(ask(sql, nil, ".stats vmstep"):match "VM%-steps: (%d+)") < 1000, sql)
+    end
+  end)
+
+  it("loses the rows that REPLACE deletes after a VACUUM, without a warning", function()
+    sync(TABLE:format "" .. ROWS)
+    sync "create unique index i on t (a)"
+    assert.not_matches("REPLACE", sync "vacuum; insert or replace into t values (4, 'y', 4)")
+    assert_equal "a VACUUM"
+  end)
+
+  it("loses the rows that REPLACE deletes after a unique column is renamed, without a warning", function()
+    sync(TABLE:format ", unique (a)" .. ROWS)
+    assert.not_matches("REPLACE", sync "alter table t rename a to c; insert or replace into t values (4, 'y', 4)")
+    assert_equal "the migration"
+  end)
+
   it("follows a migration while the workflow runs, and is verified meanwhile", function()
     sync(TABLE:format ", unique (a)" .. ROWS, "every = '20ms'")
     local process <const> = helper.spawn { helper.build .. "/bin/mycorrizal", "workflow", "run", folder .. "/flow.lua" }
@@ -160,8 +193,7 @@ describe("a replica of a SQLite table", function()
     assert.not_matches("REPLACE", sync "")
     assert.equal(1, command("verify").status)
     assert.equal(0, command("resync", "t").status)
-    sync "drop index b"
-    sync "alter table t drop b; insert or replace into t values (6, 'z')"
+    sync "drop index b; alter table t drop b; insert or replace into t values (6, 'z')"
     assert_equal "a resync"
   end)
 

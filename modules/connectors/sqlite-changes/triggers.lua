@@ -33,7 +33,7 @@ local RECORDED_ROWS_MAX <const>, RECORDING_PAUSE <const> = 50000, "100ms" -- The
 ---@field keys string[]
 ---@field has_other_unique boolean?
 ---@field columns connectors.sqlite.captured_column[]
----@field conflicts string[] See unique_indexes.lua.
+---@field indexes connectors.sqlite.unique_index[]
 ---@field installed table<string, string> The SQL of the table's triggers, by name.
 ---@field has_uncovered_index boolean? REPLACE can delete rows that the installed triggers do not record.
 
@@ -77,14 +77,31 @@ end
 
 local function trigger_name(slot_name, name, op) return ("%s%s.%s"):format(M.name_prefix(slot_name), name, op) end
 
--- Records the rows that match a condition. They are read as deletes if the statement then replaces them.
-local function conflict_statements(captured, op, condition)
-  local keys <const> = captured.keys
-  local rows <const> = ("%s from %s where %s%s"):format(join_key_columns(keys, "+N"),
-    sqlite_session.quote_name(captured.name), condition,
-    op == "update" and (" and not (%s)"):format(join_key_columns(keys, "N is old.N", " and ")) or "")
+-- Returns the end of a subquery for the row that conflicts in an index, unless that is the updated row.
+local function conflict_search(captured, op, index)
+  return (" from %s where %s%s)"):format(sqlite_session.quote_name(captured.name), index.condition,
+    op == "update" and (" and not (%s)"):format(join_key_columns(captured.keys, "N is old.N", " and ")) or "")
+end
+
+-- Returns a CASE branch that searches only while the index exists. Without the index, each write would scan the table.
+local function conflict_branch(captured, op, index)
+  return ("exists (select 1 from sqlite_master where name = %s) then exists (select 1%s"):format(
+    sqlite_session.quote_text(index.name), conflict_search(captured, op, index))
+end
+
+-- Records the row that conflicts in an index. It is read as a delete if the statement then replaces it. The lookup by
+-- rowid usually avoids the scan of the schema.
+local function conflict_statements(captured, op, index)
+  local values <const> = {}
+  for i, key in ipairs(captured.keys) do
+    values[i] = "(select +" .. sqlite_session.quote_name(key) .. conflict_search(captured, op, index)
+  end
+  local row <const> = ("%s from %s where case when (select name from sqlite_master where rowid = %d) = %s or %s end")
+    :format(table.concat(values, ", "), unique_indexes.fallback_row(captured.columns, index.condition),
+      index.schema_row, sqlite_session.quote_text(index.name), conflict_branch(captured, op, index))
+  local change_table <const>, key_columns <const> = captured.change_table, join_key_columns(captured.keys, "K")
   return ("delete from %s where (%s) in (select %s); insert into %s (op, %s) select 'update', %s;"):format(
-    captured.change_table, join_key_columns(keys, "K"), rows, captured.change_table, join_key_columns(keys, "K"), rows)
+    change_table, key_columns, row, change_table, key_columns, row)
 end
 
 local function contains(installed_sql, statement) return (installed_sql or ""):find(statement, 1, true) ~= nil end
@@ -99,8 +116,8 @@ local function read_definition(session, slot, captured)
     captured.columns[i] =
       { name = row[1], type = row[2], default = row[3] or nil, not_null = row[4] == 1, is_generated = row[5] > 1 }
   end
-  captured.conflicts, message, code = unique_indexes.conflict_conditions(session, captured.name, captured.columns)
-  if not captured.conflicts then return nil, message, code end
+  captured.indexes, message, code = unique_indexes.list(session, captured.name, captured.columns)
+  if not captured.indexes then return nil, message, code end
   rows, message, code = session:query(("select name, sql from sqlite_schema where tbl_name collate nocase in (%s, %s)")
     :format(name, sqlite_session.quote_text(M.name_prefix(slot) .. captured.name)))
   for _, row in ipairs(rows or {}) do captured.installed[row[1]] = row[2] end
@@ -123,7 +140,7 @@ function M.inspect_table(session, slot, name)
   end
   local captured <const> = {
     name = name, keys = target.keys, change_table = sqlite_session.quote_name(M.name_prefix(slot) .. name),
-    has_other_unique = target.has_other_unique, columns = {}, conflicts = {}, installed = {},
+    has_other_unique = target.has_other_unique, columns = {}, indexes = {}, installed = {},
   }
   local ok
   ok, message, code = session:query "savepoint inspection" -- A migration may run meanwhile.
@@ -132,10 +149,9 @@ function M.inspect_table(session, slot, name)
   if not ok then return nil, message, code end
   local installed <const> = captured.installed
   for _, op in ipairs(CONFLICT_OPERATIONS) do
-    for _, condition in ipairs(captured.conflicts) do
+    for _, index in ipairs(captured.indexes) do
       captured.has_uncovered_index = captured.has_uncovered_index
-        or not contains(installed[trigger_name(slot, name, "before_" .. op)],
-          conflict_statements(captured, op, condition))
+        or not contains(installed[trigger_name(slot, name, "before_" .. op)], conflict_branch(captured, op, index))
     end
   end
   local is_installed = installed[M.name_prefix(slot) .. name] ~= nil
@@ -197,7 +213,7 @@ function M.conflict_trigger_updates(slot, captured)
   local sql <const> = {}
   for _, op in ipairs(CONFLICT_OPERATIONS) do
     local name <const>, body <const> = trigger_name(slot, captured.name, "before_" .. op), {}
-    for i, condition in ipairs(captured.conflicts) do body[i] = conflict_statements(captured, op, condition) end
+    for i, index in ipairs(captured.indexes) do body[i] = conflict_statements(captured, op, index) end
     local wanted <const> = body[1] and ("CREATE TRIGGER %s before %s on %s begin %s end"):format(
       sqlite_session.quote_name(name), op, sqlite_session.quote_name(captured.name), table.concat(body, " "))
     if wanted ~= captured.installed[name] then

@@ -7,11 +7,15 @@ local M <const> = {}
 
 local quote_name <const>, quote_text <const> = sqlite_session.quote_name, sqlite_session.quote_text
 
-local TERMS_SQL <const> = [[select i.name, t.seqno, t.name, t.coll, (select sql from sqlite_schema
-    where type = 'index' and name = i.name), (select sql from sqlite_schema where type = 'table' and name = %s
-    collate nocase)
-  from pragma_index_list(%s) i, pragma_index_xinfo(i.name) t where i."unique" and i.origin <> 'pk' and t.key
-  order by i.name, t.seqno]]
+---@class connectors.sqlite.unique_index
+---@field name string
+---@field schema_row integer Its rowid in sqlite_schema, which VACUUM can change.
+---@field condition string
+
+local TERMS_SQL <const> = [[select i.name, t.seqno, t.name, t.coll, s.sql,
+    (select sql from sqlite_schema where type = 'table' and name = %s collate nocase), s.rowid
+  from pragma_index_list(%s) i, pragma_index_xinfo(i.name) t, sqlite_schema s
+  where i."unique" and i.origin <> 'pk' and t.key and s.type = 'index' and s.name = i.name order by i.name, t.seqno]]
 
 local CLOSERS <const> = { ["'"] = "'", ['"'] = '"', ["`"] = "`", ["["] = "]", ["--"] = "\n", ["/*"] = "*/" }
 
@@ -56,8 +60,8 @@ local function mentioned_columns(columns, sql)
   return mentioned
 end
 
--- Returns the value of an expression for the row `new`. It names few columns, because SQLite cannot drop a column that
--- a trigger names. It must name the inputs of generated columns, or a BEFORE UPDATE trigger computes those from nulls.
+-- Returns the value of an expression for the row `new`. It must name the inputs of generated columns, or a BEFORE
+-- UPDATE trigger computes those from nulls.
 local function new_result(columns, expression, table_sql)
   local inputs, fields = expression, { "1" }
   for _, column in ipairs(mentioned_columns(columns, expression)) do
@@ -72,31 +76,44 @@ local function new_result(columns, expression, table_sql)
   return ("(select %s from (select %s))"):format(expression, table.concat(fields, ", "))
 end
 
---- Returns one condition for each unique index of a table, except for its primary key.
+--- Returns the FROM item of a query that encloses a condition. SQLite refuses to drop a column if a trigger then has an
+--- unresolved name. With this item, the condition's names for a dropped column resolve to null instead.
+---@param columns connectors.sqlite.captured_column[]
+---@param condition string
+---@return string
+function M.fallback_row(columns, condition)
+  local fields <const> = { "1" }
+  for i, column in ipairs(mentioned_columns(columns, condition)) do
+    fields[i] = "null as " .. quote_name(column.name)
+  end
+  return ("(select %s) as new"):format(table.concat(fields, ", "))
+end
+
+--- Returns the unique indexes of a table, except for its primary key.
 ---@param session connectors.sqlite.session
 ---@param name string
 ---@param columns connectors.sqlite.captured_column[]
----@return string[]?
+---@return connectors.sqlite.unique_index[]?
 ---@return string? message
 ---@return string? code
-function M.conflict_conditions(session, name, columns)
+function M.list(session, name, columns)
   local rows <const>, message, code = session:query(TERMS_SQL:format(quote_text(name), quote_text(name)))
   if not rows then return nil, message, code end
-  local conditions <const>, by_name <const>, expressions = {}, {}, {}
+  local indexes <const>, by_name <const>, expressions = {}, {}, {}
   for _, column in ipairs(columns) do by_name[column.name] = column end
   for _, row in ipairs(rows) do
     local number <const>, column <const> = row[2] + 1, by_name[row[3]]
     if number == 1 then
       local partial
       if row[5] then expressions, partial = parse_index(row[5]) end
-      conditions[#conditions + 1] = ("(%s)"):format(partial or "1")
+      indexes[#indexes + 1] = { name = row[1], schema_row = row[7], condition = ("(%s)"):format(partial or "1") }
     end
     local term <const> = column and quote_name(column.name) or expressions[number]
     local value <const> = column and not column.is_generated and new_value(column) or new_result(columns, term, row[6])
-    conditions[#conditions] = ("%s and (%s) = %s collate %s"):format(
-      conditions[#conditions], term, value, quote_name(row[4]))
+    local index <const> = indexes[#indexes]
+    index.condition = ("%s and (%s) = %s collate %s"):format(index.condition, term, value, quote_name(row[4]))
   end
-  return conditions
+  return indexes
 end
 
 return M

@@ -31,9 +31,9 @@ local function start_instance()
   running[#running + 1] = processes[#processes]
 end
 
-local function end_instances(count, signal)
+local function end_instances(count, signal, index)
   local began_ms <const> = now_ms()
-  for _ = 1, count do table.remove(running, math.random(#running)):kill(signal) end
+  for _ = 1, count do table.remove(running, index or math.random(#running)):kill(signal) end
   if signal == "sigkill" then table.insert(history.crash, { began_ms = began_ms, ended_ms = now_ms() + 1 }) end
 end
 
@@ -87,9 +87,11 @@ end
 
 local function run()
   local began_ms <const> = now_ms()
-  scale_to(2)
-  await_recovery()
-  end_instances(1, "sigkill") -- Even a short run loses one instance of two.
+  for count = 1, 2 do
+    scale_to(count)
+    await_recovery()
+  end
+  end_instances(1, "sigkill", 1) -- The first instance is the only voter, so even a short run has a restore and a reset.
   while now_ms() < began_ms + SECONDS * 1000 do
     if #history.crash == 1 or math.random(4) > 1 then await_recovery() end
     task.sleep(math.random() * 6)

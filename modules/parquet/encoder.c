@@ -242,7 +242,7 @@ static int name_rows(lua_State *L)
     struct encoder *encoder = check_encoder(L);
     const struct myco_buf *rows = luaL_checkudata(L, 2, BUFFER_TYPE);
     struct myco_buf *out = &encoder->out;
-    struct pq_field field;
+    struct pq_field field = {0};
     uint32_t size;
     for (size_t at = 0; at < rows->size; at += PQ_ENTRY_PREFIX_SIZE + size) {
         memcpy(&size, rows->data + at + 1, sizeof size);

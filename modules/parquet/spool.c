@@ -176,7 +176,7 @@ bool pq_spool_next(struct pq_spool *spool, struct pq_entry *entry)
 bool pq_spool_skip_rows(struct pq_spool *spool)
 {
     struct myco_os_file_info info;
-    struct pq_entry trailer;
+    struct pq_entry trailer = {0};
     int rc = myco_os_file_info(spool->fd, &info);
     if (rc) return pq_fail(spool->failure, "EIO", "cannot read the records: %s", strerror(-rc));
     uint64_t trailer_start = info.size < TRAILER_SIZE ? 0 : info.size - TRAILER_SIZE;

@@ -144,7 +144,8 @@ void *myco_map_next(const struct myco_map *map, uint32_t *cursor, uint64_t *key)
 void myco__map_unchain(struct myco_map *map, uint64_t hash, void *item, size_t next_offset)
 {
     void *first = myco_map_get(map, hash), **link = &first;
-    while (*link != item) link = (void **)((char *)*link + next_offset);
+    while (*link && *link != item) link = (void **)((char *)*link + next_offset);
+    MYCO_ASSERT(*link);
     *link = *(void **)((char *)item + next_offset);
     if (first)
         myco_map_put(map, hash, first);

@@ -53,6 +53,7 @@ static bool deliver_next(struct node_failures *failures)
             watch->delivered_sequence = record->sequence;
             struct myco_failure failure = {
                 record->module, record->cause.code, record->cause.message};
+            /* NOLINTNEXTLINE(clang-analyzer-core.CallAndMessage): every watch has a callback */
             NODE_CALLBACK(&watch->handle, failure)(&failure, NODE_CALLBACK_DATA(&watch->handle));
             return true;
         }

@@ -28,7 +28,7 @@ static int write_key_file(
     struct myco_os_file_info file, store_key;
     int result = myco_os_real_path(node->key, path);
     if (result == 0) result = myco_os_path_info(path, &file);
-    if (result < 0) return myco_err_sys(err, -result, "%s", node->key);
+    if (result != 0) return myco_err_sys(err, -result, "%s", node->key);
     if (file.type != MYCO_OS_REGULAR_FILE || file.is_read_only)
         return myco_err(err, MYCO_EDENIED, "%s is read-only", node->key);
     if (node->store_key && myco_os_path_info(node->store_key, &store_key) == 0 &&

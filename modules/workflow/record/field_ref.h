@@ -63,6 +63,7 @@ static inline struct rec_cell rec_ref_value(
     struct rec_field_ref *ref, struct rec_batch *batch, struct rec_row *row)
 {
     int index = rec_lookup_find(&ref->full_name, batch, row);
+    /* NOLINTNEXTLINE(clang-analyzer-core.NullDereference): a row with this field has cells */
     if (index >= 0) return batch->cells[row->first_cell + (uint32_t)index];
     if (ref->path.data) return rec_ref_nested_value(ref, batch, row);
     return (struct rec_cell){.type = REC_ABSENT};

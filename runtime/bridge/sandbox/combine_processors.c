@@ -53,6 +53,7 @@ static struct myco_slice take_section(struct myco_slice *rest, uint64_t *name_ha
 {
     char line[SECTION_LINE_SIZE + 1] = "";
     uint32_t size;
+    /* NOLINTNEXTLINE(clang-analyzer-core.NonNullParamChecker): only an empty slice has no data */
     if (rest->size >= SECTION_LINE_SIZE) memcpy(line, rest->data, SECTION_LINE_SIZE);
     if (sscanf(line, SECTION_LINE, name_hash, &size) != 2 || size > rest->size - SECTION_LINE_SIZE)
         return myco_bytes(NULL, 0);

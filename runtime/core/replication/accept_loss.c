@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "base/assert.h"
 #include "base/err.h"
 #include "base/parse_units.h"
 #include "consensus/state/policy_msgpack.h"
@@ -517,6 +518,7 @@ void myco_core_accept_loss(struct myco_core *core, const char *name, const uint3
     const struct myco_septum_record *septum = myco_state_septum_named(core->state, name);
     if (!core_check_formed(core, &err) && !septum)
         myco_err(&err, MYCO_ENOTFOUND, "there is no septum '%.64s'", name);
+    MYCO_ASSERT(septum || err.code);
     for (size_t i = 0; !err.code && i < count; i++)
         if (shards[i] >= septum->options.shard_count)
             myco_err(&err, MYCO_ENOTFOUND, "%.64s has no shard %u: its shards are numbered 0 to %u",

@@ -34,6 +34,7 @@ static void on_lock_state(const struct myco_lock_state *state, void *data)
         node_waiter_wake(
             &(struct myco_result){.status = state->status, .message = state->message}, waiter);
     else if (lock->handle.cb.lock && !node_handle_is_closed(&lock->handle))
+        /* NOLINTNEXTLINE(clang-analyzer-core.CallAndMessage): the callback was just tested */
         NODE_CALLBACK(&lock->handle, lock)(state, NODE_CALLBACK_DATA(&lock->handle));
 }
 

@@ -2,6 +2,7 @@
  * next operation on its key, and a node's writes to a key keep their order. */
 #include <time.h>
 
+#include "base/assert.h"
 #include "core/client/client_internal.h"
 #include "core/client/op.h"
 #include "core/reshard/reshard.h"
@@ -367,6 +368,7 @@ static void test_transaction_follows_all_keys(unsigned lost_index)
 {
     struct answer answers[3] = {0};
     struct myco_slice keys[] = {myco_str("a"), myco_str("b")};
+    MYCO_ASSERT(lost_index < 2);
     use_septum(open_septum("followed", DURABLE, NULL));
     myco_sim_cut_link(trio.sim, client, primary);
     for (unsigned i = 0; i < 3; i++) {

@@ -58,6 +58,7 @@ else()
 endif()
 include(Optimization)
 include(Layers)
+include(DroppedStatus)
 include(Lua)
 
 add_subdirectory(runtime)

@@ -28,8 +28,10 @@ usage() { awk 'NR > 1 && !/^#/ { exit } NR > 1 { sub(/^# ?/, ""); print }' "$sel
 if have ccache; then export CMAKE_C_COMPILER_LAUNCHER=${CMAKE_C_COMPILER_LAUNCHER-ccache}; fi
 
 # These settings let copies of this tree at other paths share the cached objects.
-# In depend mode, ccache does not run the preprocessor a second time on a miss.
+# In depend mode, ccache does not run the preprocessor a second time on a miss. It identifies the compiler and the plug-in
+# cmake/dropped_status.cc, which each tree builds for itself, by their contents.
 use_ccache() {
+  export CCACHE_COMPILERCHECK=content
   export CMAKE_C_COMPILER_LAUNCHER=ccache CCACHE_BASEDIR=$top CCACHE_NOHASHDIR=1 CCACHE_SLOPPINESS=locale CCACHE_DEPEND=1
 }
 

@@ -6,6 +6,7 @@
 #include <stdint.h>
 
 #include "mycorrizal.h"
+#include "platform/optional_result.h"
 
 #define MYCO_QUANTITY_TEXT_SIZE 24
 
@@ -24,5 +25,6 @@ int myco_parse_bool(const char *text, bool *value, struct myco_err *err);
 bool myco_percent_decode(char *text);
 /* Decodes the last query parameter `name`. Returns false if it is absent, malformed or too long. */
 bool myco_url_parameter(const char *url, const char *name, char *value, size_t size);
-/* Copies at most size - 1 bytes, and a terminator. Returns false if it truncated the string. */
-bool myco_text_copy(char *to, size_t size, const char *from);
+/* Copies at most size - 1 bytes, and a terminator. Returns false if it truncated the string, which
+ * a caller may ignore for a message, or for a name whose length has been checked. */
+MYCO_OPTIONAL_RESULT bool myco_text_copy(char *to, size_t size, const char *from);

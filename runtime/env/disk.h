@@ -8,6 +8,7 @@
 #include <stdint.h>
 
 #include "base/buf.h"
+#include "platform/optional_result.h"
 
 struct myco_disk; /* a root directory */
 struct myco_file; /* a file that is open for reading and writing */
@@ -114,8 +115,8 @@ struct myco_file {
  * all writes with the same error, so the caller must open it again and repeat those writes. */
 bool myco_disk_error_is_temporary(int status);
 /* Describes an error as "cannot `operation`: cause (ROOT/`path`): remedy", and returns `status`. */
-int myco_disk_err(struct myco_err *err, int status, const struct myco_disk *disk, const char *path,
-    const char *operation);
+MYCO_OPTIONAL_RESULT int myco_disk_err(struct myco_err *err, int status,
+    const struct myco_disk *disk, const char *path, const char *operation);
 /* Reads up to `size` bytes from the start of a file, and blocks. For a missing file, returns
  * ENOTFOUND and leaves `err` unchanged. */
 int myco_disk_read_start(struct myco_disk *disk, const char *path, void *bytes, size_t size,

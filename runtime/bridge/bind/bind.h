@@ -9,6 +9,7 @@
 #include "bridge/state.h"
 #include "mycorrizal.h"
 #include "sandbox/c_strings.h"
+#include "sandbox/lua_numbers.h"
 #include "sandbox/lua_values.h"
 
 int myco__open_core(lua_State *L);     /* mycorrizal.core */

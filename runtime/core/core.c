@@ -195,6 +195,7 @@ int myco_core_open(const struct myco_core_options *options, const struct myco_id
     core->peer_events = core_peer_events(core);
     core->refresh.cb = refresh_derived_state;
     core->progress.env = core->env;
+    myco_list_init(&core->deferred_completions);
     myco_text_copy(
         core->unformed_message, sizeof core->unformed_message, "the cluster has not formed yet");
     core->started_ms = myco_now_ms(core->env);
@@ -330,16 +331,25 @@ void myco_core_free(struct myco_core *core)
     myco_timer_stop(&core->assembly->reclaim_timer);
     myco_defer_cancel(&core->refresh);
     core->is_refresh_scheduled = true; /* Stops core_schedule_state_refresh() from scheduling. */
+    core->is_closing = true;
+    core_run_deferred_completions(core);
     CORE_NOTIFY_REVERSE(core, stop);
+    core_run_deferred_completions(core);
     myco_commands_free(core->commands);
-    CORE_NOTIFY(core, close);
+    core_run_deferred_completions(core);
+    for (int i = 0; i < CORE_COMPONENT_COUNT; i++) {
+        CORE_CALL_HOOK(core, i, close);
+        core_run_deferred_completions(core);
+    }
     myco_controller_free(core->controller);
     myco_bootstrap_free(core->assembly->bootstrap);
     if (core->log) myco_raft_log_close(core->log);
     myco_lease_free(core->lease);
     myco_bus_free(core->bus);
     if (core->swim) myco_swim_free(core->swim);
+    core_run_deferred_completions(core);
     CORE_NOTIFY_REVERSE(core, free);
+    MYCO_ASSERT(myco_list_empty(&core->deferred_completions));
     if (core_is_client_node(core)) myco_null_disk_free(core->options.disk);
     struct myco_object_store *unused_store = core->assembly->unused_store;
     if (unused_store) unused_store->ops->close(unused_store);

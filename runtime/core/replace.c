@@ -34,7 +34,9 @@ void myco_core_replace(
     myco_lease_invalidate(old->lease);
     for (uint32_t cursor = 0; myco_map_next(&old->peers, &cursor, &peer); cursor = 0)
         core_peer_lost(old, peer);
+    old->is_closing = true;
     myco_commands_expire(old->commands);
+    core_run_deferred_completions(old); /* Their data may be handles, which are about to move. */
     reset_policies(core, old->state);
     CORE_NOTIFY(core, take_handles, old);
     /* A handle whose operation times out now retries it on the new core. */

@@ -24,7 +24,56 @@ void core_ignore_result(const struct myco_result *result, void *data)
 
 void core_call_back_with_error(int status, const char *message, myco_result_cb cb, void *data)
 {
-    cb(&(struct myco_result){.status = status, .message = message}, data);
+    MYCO_COMPLETE(cb, data, &(struct myco_result){.status = status, .message = message});
+}
+
+struct deferred_completion {
+    struct myco_list link; /* In core->deferred_completions. */
+    struct myco_deferred deferred;
+    struct myco_result result;
+    struct myco_buf value;
+    char *message;
+    myco_result_cb cb;
+    void *data;
+};
+
+static void run_deferred_completion(void *data)
+{
+    struct deferred_completion *completion = data;
+    myco_list_remove(&completion->link);
+    myco_defer_cancel(&completion->deferred);
+    MYCO_COMPLETE(completion->cb, completion->data, &completion->result);
+    myco_buf_free(&completion->value);
+    myco_free(completion->message);
+    myco_free(completion);
+}
+
+void core_complete_later(
+    struct myco_core *core, const struct myco_result *result, myco_result_cb cb, void *data)
+{
+    if (!cb) return;
+    struct deferred_completion *completion = myco_alloc(sizeof *completion);
+    *completion = (struct deferred_completion){.result = *result, .cb = cb, .data = data};
+    completion->message = myco_strdup(result->message ? result->message : "");
+    completion->result.message = completion->message;
+    myco_buf_bytes(&completion->value, result->value.data, result->value.size);
+    myco_result_set_value(&completion->result, &completion->value);
+    myco_list_append(&core->deferred_completions, &completion->link);
+    myco_defer(core->env, &completion->deferred, run_deferred_completion, completion);
+}
+
+void core_fail_later(
+    struct myco_core *core, int status, const char *message, myco_result_cb cb, void *data)
+{
+    core_complete_later(
+        core, &(struct myco_result){.status = status, .message = message}, cb, data);
+}
+
+void core_run_deferred_completions(struct myco_core *core)
+{
+    while (!myco_list_empty(&core->deferred_completions))
+        run_deferred_completion(
+            MYCO_CONTAINER(core->deferred_completions.next, struct deferred_completion, link));
 }
 
 void core_schedule_state_refresh(struct myco_core *core)

@@ -9,6 +9,7 @@
 #include "consensus/leader/control_loop_backoff.h"
 #include "consensus/state/state.h"
 #include "core/common/options.h"
+#include "env/completion.h"
 #include "env/env.h"
 #include "env/transport.h"
 #include "wire/message.h"
@@ -107,10 +108,12 @@ struct myco_core {
     struct core_latency *latency;
     struct core_reshard *reshard;
 
-    struct myco_map peers;    /* peer ID → struct core_peer, if connected */
+    struct myco_list deferred_completions; /* See core_complete_later(). */
+    struct myco_map peers;                 /* peer ID → struct core_peer, if connected */
     struct myco_map replicas; /* journal stream ID → struct core_replica (shards/replicas.h) */
     struct myco_list active_replicas; /* Replicas with work to do (shards/active_replicas.h). */
     bool joined, ready, leaving, failed;
+    bool is_closing;  /* It is being freed or replaced. */
     bool is_expelled; /* In diskless mode: the cluster rejects this node, which needs a new ID. */
     bool is_cluster_id_committed; /* The Raft log has confirmed the ID of this node's cluster. */
     char unformed_message[256];   /* The error of core_check_formed(). */
@@ -150,7 +153,17 @@ int core_check_formed(const struct myco_core *core, struct myco_err *err);
 /* Schedules an update of what depends on several components, such as readiness. */
 void core_schedule_state_refresh(struct myco_core *core);
 void core_ignore_result(const struct myco_result *result, void *data);
+/* Runs a completion now, so the call that started it must have returned (env/completion.h). */
 void core_call_back_with_error(int status, const char *message, myco_result_cb cb, void *data);
+/* These run a completion in the next event-loop iteration, with a copy of its message and value.
+ * `cb` may be NULL. They cannot be cancelled, so `data` must stay valid until `cb` has run. If the
+ * core closes first, `cb` runs with the same result, before the next `close` or `free` hook. */
+void core_complete_later(
+    struct myco_core *core, const struct myco_result *result, myco_result_cb cb, void *data);
+void core_fail_later(
+    struct myco_core *core, int status, const char *message, myco_result_cb cb, void *data);
+/* Runs the deferred completions of a closing core, including those that their callbacks add. */
+void core_run_deferred_completions(struct myco_core *core);
 
 /* Takes ownership of the payload, and drops it if it cannot be sent. */
 void core_send(struct myco_core *core, uint64_t to, uint8_t type, struct myco_buf *payload);

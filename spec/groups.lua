@@ -1,7 +1,7 @@
 -- The tiers of the test suite. A test runs in the default tier unless a long group lists it. scripts/suite/groups.lua
 -- documents the fields, and `scripts/test --help` the names of tests. To find slow tests, sort build/test/times.txt.
--- To correct a duration, run the group alone on a new machine after the default tier, and read build/test/groups.txt.
--- Split a group that takes more than 10 minutes, because CI may have no more than that after a change to runtime/.
+-- To measure a duration, run the group alone on a new machine after the default tier: scripts/test prints it.
+-- gates.lua says which groups CI runs.
 
 local DIRECTORY <const> = debug.getinfo(1, "S").source:match "^@(.-)[^/]*$"
 
@@ -9,7 +9,6 @@ local DIRECTORY <const> = debug.getinfo(1, "S").source:match "^@(.-)[^/]*$"
 local groups <const> = {
   {
     name = "default", minutes = 18, about = "What scripts/test runs without arguments, after scripts/setup",
-    covers = "",
     tests = [[
       sim:--seed,7,--nodes,3,--seconds,20,--all-faults,--twice
       sim:--seed,22,--nodes,5,--seconds,20,--all-faults sim:--seed,5005,--nodes,3,--seconds,20,--disk-faults
@@ -18,22 +17,42 @@ local groups <const> = {
       sim:--timed,--seed,1,--seeds,4,--kills,15,--all-faults sim:--object,--seed,2,--seeds,3,--seconds,15
       sim:--stores,--seed,5,--nodes,5 sim:--moves,--seed,1,--seeds,6,--kills,12 sim:--restarts,--seed,30
       sim:--seed,5,--nodes,5,--seconds,10,--latency,--no-lua
-      sim:--seed,6,--nodes,3,--seconds,15,--reshard,--all-faults docs/first-steps.md docs/c.md docs/lua.md
-      docs/data.md docs/policies.md docs/testing.md]],
+      sim:--seed,6,--nodes,3,--seconds,15,--reshard,--all-faults]],
+    is_default = true,
+  },
+  -- These parts of the default tier have more inputs than the rest, so their results are recorded separately.
+  {
+    name = "default-checks", is_default = true, about = "The quick static checks, and the tests of the test suite",
+    reads = "spec/",
+    tests = [[
+      check:format check:lua check:shell check:page spec/unit/gates_spec.lua spec/unit/record_spec.lua
+      spec/unit/suite_spec.lua]],
   },
   {
-    name = "tidy", minutes = 5, about = "The C sources under clang-tidy",
-    covers = "runtime/ modules/",
+    name = "default-manual", is_default = true, about = "The first pages of the manual, and what is compared with it",
+    reads = "*",
+    tests = [[
+      docs/first-steps.md docs/c.md docs/lua.md docs/data.md docs/policies.md docs/testing.md docs:*
+      check:house c/manual
+      spec/docs/api_spec.lua spec/docs/elsewhere_spec.lua spec/docs/promises_spec.lua spec/docs/troubleshooting_spec.lua
+      spec/deploy/compose_spec.lua spec/modules/connectors_spec.lua spec/modules/contract_spec.lua
+      spec/modules/redis_spec.lua spec/modules/transforms_spec.lua]],
+  },
+  {
+    name = "tidy", minutes = 5, about = "The C sources under clang-tidy, which also finds implicit narrowing",
     tests = "check:tidy",
   },
   {
-    name = "analysis", minutes = 6, about = "The other slow static checks: cppcheck, musl, Lua types and go vet",
-    covers = "runtime/ lua/ modules/ pulse/ scripts/ spec/",
-    tests = "check:cppcheck check:musl check:types check:go",
+    name = "types", minutes = 2, about = "The types of the Lua sources, and go vet",
+    tests = "check:types check:go",
+  },
+  {
+    name = "analysis", minutes = 10, about = "The other slow static checks: cppcheck and musl",
+    tests = "check:cppcheck check:musl",
   },
   {
     name = "simulator", minutes = 8, about = "The simulator's other fixed seeds, short campaigns, and the Spin model",
-    required_by = "runtime/", covers = "spec/seeds.txt scripts/sim-campaign scripts/models",
+    reads = "",
     tests = "sim:*",
     commands = {
       { "scripts/sim-campaign -n 1 -s 1", background = true },
@@ -45,12 +64,10 @@ local groups <const> = {
   },
   {
     name = "sanitizers", minutes = 10, about = "Most C tests and fuzzers under AddressSanitizer and UBSan",
-    required_by = "runtime/", covers = "modules/workflow/record",
     tests = "asan:*",
   },
   {
     name = "sanitizers-slow", minutes = 7, about = "The slowest C tests under AddressSanitizer and UBSan",
-    required_by = "runtime/", covers = "modules/workflow/record",
     tests = [[
       asan:c/backup_cost asan:c/pace asan:c/hypha_random asan:c/container_forms asan:c/backup_repair
       asan:c/node_disk asan:c/route asan:c/timing asan:c/node_full_one asan:c/segment_deletion asan:c/idle_septa
@@ -60,32 +77,27 @@ local groups <const> = {
   },
   {
     name = "tsan", minutes = 3, about = "The multithreaded C tests under ThreadSanitizer",
-    required_by = "runtime/", covers = "",
     tests = "tsan:*",
   },
   {
     name = "sweeps", minutes = 8, about = "Fails each allocation and system call of one node in turn",
-    covers = "runtime/",
     tests = "c/sweep_memory c/sweep_calls",
   },
   {
     name = "sweeps-cluster-1", minutes = 7, about = "Fails each further allocation of three nodes in turn",
-    covers = "runtime/",
     tests = "c/sweep_memory_cluster",
   },
   {
     name = "sweeps-cluster-2", minutes = 10, about = "Fails each further system call of three nodes in turn",
-    covers = "runtime/",
     tests = "c/sweep_calls_cluster",
   },
   {
-    name = "coverage", minutes = 30, about = "Measures the coverage of the tests, and fails if it has fallen",
-    covers = "runtime/ scripts/coverage spec/coverage/",
+    name = "coverage", minutes = 45, about = "Runs the core's tests with counters, and fails if coverage has fallen",
+    includes = "core sweeps cluster pulse backup backup-slow", -- As spec/coverage/tests.txt lists them.
     commands = { { "scripts/coverage --check" } },
   },
   {
     name = "core", minutes = 3, about = "The slow C tests and Lua unit tests",
-    covers = "runtime/ modules/workflow/record lua/mycorrizal/policy/",
     tests = [[
       c/node_full_one c/container_forms c/node_disk c/backup_cost c/hypha_random c/api_open c/subjects c/pace
       c/route c/store_requests fuzz/handshake fuzz/requests spec/unit/format_detection_spec.lua
@@ -93,14 +105,12 @@ local groups <const> = {
   },
   {
     name = "hosts", minutes = 2, about = "Hosts with ThreadSanitizer or their own libraries, and random deployments",
-    covers = "runtime/node/ runtime/platform/ runtime/bridge/ runtime/test/hosts/ lua/mycorrizal/modules/",
     tests = [[
       c/host_tsan c/host_conflicts spec/modules/script_model_spec.lua spec/modules/lua_limits_spec.lua
       spec/modules/script_failures_spec.lua]],
   },
   {
     name = "core-only", minutes = 8, about = "A build with MYCO_CORE_ONLY, in a copy of the tree that has no modules",
-    covers = "CMakeLists.txt cmake/ lua/ pulse/ runtime/bridge/ runtime/node/ scripts/core-only spec/core_tests.txt",
     commands = {
       { "scripts/core-only", tap = true },
       { "scripts/bench/core-build", report = "\nnative_code_bytes: %d+\n" },
@@ -109,7 +119,7 @@ local groups <const> = {
   {
     name = "cluster", minutes = 3,
     about = "Membership, elections, security and upgrades, with real processes and broken networks",
-    required_by = "runtime/", covers = "scripts/lab",
+    setup = "scripts/previous-release",
     tests = [[
       spec/end_to_end/accept_loss_spec.lua spec/end_to_end/certificates_spec.lua spec/end_to_end/disk_spec.lua
       spec/end_to_end/escalation_spec.lua spec/end_to_end/key_rotation_spec.lua spec/end_to_end/keys_spec.lua
@@ -120,18 +130,22 @@ local groups <const> = {
       spec/end_to_end/broken_link_spec.lua spec/end_to_end/cpu_quota_spec.lua]],
   },
   {
+    name = "consistency-short", minutes = 3, about = "Each scenario of the group consistency, with 10 s of faults",
+    reads = "",
+    commands = { { "scripts/consistency -seconds 10 planned crashes network mixed", tap = true } },
+  },
+  {
     name = "consistency", minutes = 8, about = "The guarantees, checked with real processes, crashes and partitions",
-    covers = "runtime/ spec/consistency/ scripts/consistency",
+    reads = "", includes = "consistency-short",
     commands = { { "scripts/consistency planned crashes network mixed", tap = true } },
   },
   {
     name = "failover", minutes = 4, about = "Increments on three embedded nodes through 100 kills of a primary",
-    covers = "runtime/ spec/consistency/ scripts/consistency",
+    reads = "",
     commands = { { "scripts/consistency failover", tap = true } },
   },
   {
     name = "pulse", minutes = 4, about = "The command-line client, and the faults that pulse doctor must find",
-    covers = "pulse/ lua/mycorrizal/command/ lua/mycorrizal/admin/",
     tests = [[
       spec/doctor/backup_spec.lua spec/doctor/keys_spec.lua spec/doctor/leave_spec.lua spec/doctor/links_spec.lua
       spec/doctor/manifests_spec.lua spec/doctor/nodes_spec.lua spec/doctor/restart_spec.lua
@@ -140,18 +154,29 @@ local groups <const> = {
       spec/pulse/load_spec.lua]],
   },
   {
-    name = "backup", minutes = 9, about = "Backups, restores, rollbacks and the diskless mode, also with real S3",
-    covers = "runtime/core/backup/ runtime/core/object_store/ runtime/object/ modules/s3 modules/curl/",
+    name = "backup", minutes = 3, about = "Backups, restores, recovery, and the rollback to the previous release",
     setup = "scripts/previous-release",
     tests = [[
       spec/end_to_end/backup_damage_spec.lua spec/end_to_end/backup_history_spec.lua
-      spec/end_to_end/recover_spec.lua spec/end_to_end/recover_backup_spec.lua spec/end_to_end/s3_spec.lua
-      spec/end_to_end/store_identity_spec.lua spec/end_to_end/store_rollback_spec.lua spec/pulse/restore_spec.lua
-      spec/end_to_end/rollback_spec.lua spec/end_to_end/diskless_chaos_spec.lua]],
+      spec/end_to_end/recover_spec.lua spec/end_to_end/recover_backup_spec.lua spec/end_to_end/store_identity_spec.lua
+      spec/end_to_end/store_rollback_spec.lua spec/pulse/restore_spec.lua spec/end_to_end/rollback_spec.lua]],
+  },
+  {
+    name = "backup-slow", minutes = 6, about = "Backups on a real S3 server, and the diskless mode under faults",
+    tests = "spec/end_to_end/s3_spec.lua spec/end_to_end/diskless_chaos_spec.lua",
+  },
+  {
+    name = "older-release", minutes = 5, about = "The upgrade from release 0.3.0, and the rollback to it",
+    setup = "scripts/previous-release 0.3.0",
+    reads = "spec/end_to_end/upgrade_spec.lua spec/end_to_end/rollback_spec.lua",
+    commands = {
+      { "SPEC_RELEASE=0.3.0 scripts/spec spec/end_to_end/upgrade_spec.lua --filter=previous", tap = true },
+      { "SPEC_RELEASE=0.3.0 scripts/spec spec/end_to_end/rollback_spec.lua", tap = true },
+    },
   },
   {
     name = "redis", minutes = 4, about = "The Redis module, compared with Valkey; import and export",
-    covers = "modules/redis/ runtime/core/engine/",
+    reads = "docs/redis.md",
     tests = [[
       spec/end_to_end/redis_spec.lua spec/end_to_end/redis_cluster_topology_spec.lua
       spec/end_to_end/redis_databases_spec.lua spec/end_to_end/redis_differential_spec.lua
@@ -164,41 +189,40 @@ local groups <const> = {
   },
   {
     name = "redis-clients", minutes = 7, about = "redis-py, go-redis and redis_exporter through node failures",
-    covers = "modules/redis/ spec/interop/redis",
+    reads = "",
     commands = { { "scripts/interop redis --exclude-tags=jobs,java,frameworks", tap = true } },
   },
   {
     name = "redis-jobs", minutes = 6, about = "Celery, Sidekiq and BullMQ through node failures",
-    covers = "modules/redis/ spec/interop/redis",
+    reads = "",
     commands = { { "scripts/interop redis --tags=jobs", tap = true } },
   },
   {
     name = "redis-java", minutes = 6, about = "Jedis and Lettuce through node failures",
-    covers = "modules/redis/ spec/interop/redis",
+    reads = "",
     commands = { { "scripts/interop redis --tags=java", tap = true } },
   },
   {
     name = "redis-frameworks", minutes = 6, about = "Socket.IO and Redisson through node failures",
-    covers = "modules/redis/ spec/interop/redis",
+    reads = "",
     commands = { { "scripts/interop redis --tags=frameworks", tap = true } },
   },
   {
     name = "redis-random-1", minutes = 7, about = "Random Redis commands, compared with Valkey: seeds 1 to 250",
-    covers = "modules/redis/ spec/support/redis_differential/",
+    reads = "docs/redis.md spec/end_to_end/redis_differential_spec.lua",
     commands = {
       { "REDIS_DIFFERENTIAL_SEEDS=1-250 scripts/spec spec/end_to_end/redis_differential_spec.lua", tap = true },
     },
   },
   {
     name = "redis-random-2", minutes = 7, about = "Random Redis commands, compared with Valkey: seeds 251 to 500",
-    covers = "modules/redis/ spec/support/redis_differential/",
+    reads = "docs/redis.md spec/end_to_end/redis_differential_spec.lua",
     commands = {
       { "REDIS_DIFFERENTIAL_SEEDS=251-500 scripts/spec spec/end_to_end/redis_differential_spec.lua", tap = true },
     },
   },
   {
     name = "nats", minutes = 6, about = "The NATS module, compared with nats-server",
-    covers = "modules/nats/ runtime/core/stream/ runtime/stream/",
     setup = "scripts/tools/nats-server install",
     tests = [[
       spec/end_to_end/jetstream_spec.lua spec/end_to_end/jetstream_batches_spec.lua
@@ -210,12 +234,11 @@ local groups <const> = {
   },
   {
     name = "nats-clients", minutes = 8, about = "Three NATS clients through node failures, and the nats tool",
-    covers = "modules/nats/ spec/interop/nats",
+    reads = "",
     commands = { { "scripts/interop nats", tap = true } },
   },
   {
     name = "workflows", minutes = 5, about = "Workflows, daemons and every connector through kills",
-    covers = "modules/workflow/ modules/daemon/ modules/control/lua/ modules/connectors/ spec/support/crash",
     setup = "scripts/tools/victorialogs install",
     tests = [[
       spec/end_to_end/daemon_health_spec.lua spec/end_to_end/daemon_move_spec.lua
@@ -229,7 +252,6 @@ local groups <const> = {
   },
   {
     name = "connectors", minutes = 3, about = "The connectors for files, Parquet, HTTP, TCP, syslog, Redis and S3",
-    covers = "modules/connectors/ modules/parquet/ modules/s3 modules/workflow/",
     setup = "scripts/tools/botocore install",
     tests = [[
       spec/connectors/damaged_inputs_spec.lua
@@ -245,8 +267,7 @@ local groups <const> = {
   },
   {
     name = "databases", minutes = 8, about = "The PostgreSQL and MySQL connectors",
-    covers = [[modules/connectors/postgres modules/connectors/mysql modules/connectors/sql
-      modules/workflow/lua/mycorrizal/connector/sql_ modules/workflow/lua/mycorrizal/connector/shadow_]],
+    reads = "docs/table-copies.md docs/connectors/mysql.md docs/connectors/postgres.md",
     tests = [[
       spec/connectors/changes_spec.lua spec/connectors/mysql_spec.lua spec/connectors/mysql_changes_spec.lua
       spec/connectors/mysql_changes_conformance_spec.lua spec/connectors/mysql_changes_random_spec.lua
@@ -266,31 +287,23 @@ local groups <const> = {
   },
   {
     name = "postgres-relay", minutes = 1, about = "The example that pushes jobs from a PostgreSQL table, through kills",
-    covers = "scripts/examples/postgres-relay runtime/core/outbox/",
     tests = "spec/end_to_end/postgres_relay_spec.lua",
   },
   {
     name = "table-errors", minutes = 7, about = "Paused tables and large values, between all databases",
-    covers = [[modules/connectors/postgres modules/connectors/mysql modules/connectors/sql
-      modules/workflow/lua/mycorrizal/connector/table_ modules/workflow/lua/mycorrizal/workflow/engine/paused_]],
     tests = "spec/connectors/table_errors_spec.lua",
   },
   {
     name = "replicas", minutes = 4, about = "Replicas behind random steps, compared with the same query on the source",
-    covers = "modules/connectors/postgres modules/transforms/ modules/workflow/ spec/support/random_replica.lua "
-      .. "spec/support/replica_cases.lua modules/connectors/sqlite",
     tests = "spec/connectors/transformed_replica_spec.lua spec/connectors/change_steps_spec.lua "
       .. "spec/connectors/sql_comparisons_spec.lua spec/connectors/sqlite_replica_spec.lua",
   },
   {
     name = "values", minutes = 2, about = "Every type through every source, destination and kind of step",
-    covers = "modules/connectors/ modules/transforms/ modules/parquet/ modules/workflow/ spec/support/value_matrix/",
     tests = "spec/end_to_end/workflow_value_matrix_spec.lua",
   },
   {
     name = "cut-over", minutes = 8, about = "workflow finish between all databases, and the move of a Django site",
-    covers = [[modules/connectors/postgres modules/connectors/mysql modules/connectors/sqlite
-      modules/workflow/lua/mycorrizal/workflow/finish/ modules/workflow/lua/mycorrizal/workflow/verify/]],
     setup = "scripts/tools/django install",
     tests = [[spec/connectors/finish_spec.lua spec/connectors/finish_django_spec.lua
       spec/connectors/finish_migrations_spec.lua spec/connectors/finish_application_spec.lua
@@ -298,12 +311,10 @@ local groups <const> = {
   },
   {
     name = "mysql-matrix", minutes = 9, about = "The specs of MySQL's changes with both engines",
-    covers = "modules/connectors/mysql",
     commands = { { "scripts/interop databases mysql", tap = true } },
   },
   {
     name = "mysql-random", minutes = 10, about = "Random changes with both MySQL engines, and more seeds",
-    covers = "modules/connectors/mysql",
     commands = {
       { "SPEC_MYSQL_ENGINE=mariadb scripts/interop databases mysql-random", tap = true },
       { "SPEC_MYSQL_ENGINE=mysql scripts/interop databases mysql-random", tap = true },
@@ -311,26 +322,22 @@ local groups <const> = {
   },
   {
     name = "database-matrix", minutes = 10, about = "The long specs of verification, PostgreSQL and Parquet",
-    covers = "modules/connectors/postgres modules/parquet/",
     commands = { { "scripts/interop databases others", tap = true } },
   },
   {
     name = "kafka", minutes = 9, about = "The Kafka connector with Debezium, Kafka Connect and a crash of the broker",
-    covers = "modules/connectors/kafka/ scripts/kafka-server",
     tests = "spec/connectors/kafka_debezium_spec.lua spec/connectors/kafka_gaps_spec.lua",
     commands = { { "scripts/interop kafka", tap = true } },
   },
   {
     name = "logs", minutes = 5,
     about = "The log destinations against VictoriaLogs, OpenSearch and the OpenTelemetry collector",
-    covers = "modules/connectors/elasticsearch/ modules/connectors/loki/ modules/connectors/otlp/",
     setup = "scripts/tools/victorialogs install",
     tests = "spec/connectors/log_receivers_spec.lua",
     commands = { { "scripts/interop logs", tap = true } },
   },
   {
     name = "control", minutes = 5, about = "The HTTP API, its OpenAPI document, single sign-on, and the web page",
-    covers = "modules/control/ modules/http/ modules/jose/ spec/page/",
     tests = [[
       spec/control/enrolment_spec.lua spec/control/forward_spec.lua spec/control/id_token_spec.lua
       spec/control/lists_spec.lua spec/control/openapi_spec.lua spec/control/protocol_permissions_spec.lua
@@ -343,26 +350,22 @@ local groups <const> = {
   },
   {
     name = "leaks", minutes = 3, about = "Random operations of restricted users on every interface",
-    covers = "lua/mycorrizal/access/ lua/mycorrizal/admin/ lua/mycorrizal/command/ modules/control/ modules/nats/ "
-      .. "modules/redis/ spec/support/leaks/",
     tests = "spec/control/leaks_spec.lua",
   },
   {
     name = "manual", minutes = 5, about = "The examples of the other pages of the manual",
-    covers = "docs/ scripts/manual/",
+    reads = "docs/ README.md runtime/README.md lua/README.md modules/README.md",
     setup = "scripts/tools/kubernetes install", -- docs/kubernetes.md runs without a network.
     tests = "docs/*.md spec/docs/manual_tools_spec.lua",
   },
   {
     name = "kubernetes", minutes = 10, about = "The Helm chart through updates, scaling and failures",
-    covers = "scripts/deploy/chart/ scripts/kubernetes-lab",
     setup = "scripts/tools/kubernetes install",
     tests = "spec/end_to_end/kubernetes_spec.lua",
     commands = { { "scripts/interop kubernetes", tap = true } },
   },
   {
     name = "tools", minutes = 8, about = "A short form of the mutation tests and of the release procedure",
-    covers = "scripts/mutants scripts/released spec/released/",
     commands = {
       { "scripts/mutants --named --again base/addr.c" },
       { "scripts/released --trial" },

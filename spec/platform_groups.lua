@@ -1,41 +1,31 @@
 -- The long groups that install the product, or build it for other systems. groups.lua includes them in its list.
+-- Each other system is built once, as a port. Before you publish the SDK of one, run `spec/sdk/run PLATFORM`.
 
 ---@type suite.group[]
 return {
   {
     name = "install", minutes = 10, about = "Every installation method, in a disposable copy of the system",
-    covers = "CMakeLists.txt cmake/ docs/install.md scripts/install-test",
+    reads = "docs/install.md spec/examples/",
     tests = "install spec/deploy/static_spec.lua",
   },
   {
     name = "deploy", minutes = 10, about = "The archive on Debian 12 and 13, and the container image",
-    covers = "scripts/archive scripts/deploy/ spec/deploy/",
+    reads = "docs/archive.md docs/containers.md",
     tests = "spec/deploy/archive_spec.lua",
     commands = { { "scripts/interop deploy", tap = true, root = true } },
   },
   {
     name = "sdk", minutes = 10, about = "The SDK with its Go module, in hosts and in a root with glibc 2.28",
-    covers = "scripts/sdk spec/sdk/ cmake/ runtime/sdk/",
+    reads = "README.md docs/install.md docs/go.md docs/sdk.md",
     commands = { { "spec/sdk/run linux-x86_64", tap = true } },
   },
   {
     name = "sdk-musl", minutes = 9, about = "The SDK for musl",
-    covers = "scripts/sdk spec/sdk/ cmake/ runtime/sdk/",
+    reads = "docs/install.md docs/go.md docs/sdk.md",
     commands = { { "spec/sdk/run linux-x86_64-musl", tap = true } },
   },
   {
-    name = "sdk-arm64", minutes = 9, about = "The SDK for ARM64, under qemu-user",
-    covers = "scripts/sdk spec/sdk/ cmake/ runtime/sdk/",
-    commands = { { "spec/sdk/run linux-aarch64", tap = true } },
-  },
-  {
-    name = "sdk-windows", minutes = 10, about = "The SDK for Windows, under Wine",
-    covers = "scripts/sdk spec/sdk/ cmake/ runtime/sdk/",
-    commands = { { "spec/sdk/run windows-x86_64", tap = true } },
-  },
-  {
     name = "clang", minutes = 9, about = "The build with clang, and the demo without GNU tools",
-    covers = "scripts/ports scripts/demo scripts/lib.sh runtime/platform/",
     setup = "scripts/setup --ports",
     commands = {
       { "scripts/spec spec/ports/demo_tools_spec.lua", tap = true },
@@ -44,32 +34,27 @@ return {
   },
   {
     name = "generic", minutes = 10, about = "The build with the generic POSIX code that macOS uses",
-    covers = "scripts/ports runtime/platform/",
     setup = "scripts/setup --ports",
     commands = { { "scripts/ports --short generic", tap = true } },
   },
   -- This group spends most of its time on one cross build, so splitting it would not shorten it.
   {
     name = "windows", minutes = 24, about = "The Windows build, and a sample of its tests under Wine",
-    covers = "scripts/ports spec/ports/ cmake/ runtime/platform/ lua/mycorrizal/io/",
     setup = "scripts/setup --ports",
     commands = { { "scripts/ports --short windows", tap = true } },
   },
   {
     name = "arm64", minutes = 6, about = "The build for ARM64, and a sample of its tests under qemu-user",
-    covers = "scripts/ports spec/ports/ cmake/ runtime/platform/",
     setup = "scripts/setup --ports",
     commands = { { "scripts/ports --short arm64", tap = true } },
   },
   {
     name = "armhf", minutes = 6, about = "The build for armhf, and a sample of its tests under qemu-user",
-    covers = "scripts/ports spec/ports/ cmake/ runtime/platform/",
     setup = "scripts/setup --ports",
     commands = { { "scripts/ports --short armhf", tap = true } },
   },
   {
     name = "macos", minutes = 10, about = "Cross-compiles and links the build for macOS on ARM64",
-    covers = "scripts/ports.d/macos cmake/ runtime/platform/",
     setup = "scripts/setup --ports",
     commands = { { "scripts/ports --short macos-arm64", tap = true } },
   },

@@ -1,5 +1,6 @@
--- The main program of .ci/run: lua5.4 ci.lua SECONDS_ELAPSED SEED, with the changed paths on standard input.
+-- The main program of .ci/run: lua5.4 ci.lua SECONDS_ELAPSED, with the changed paths on standard input.
 
+local GATES <const> = require "spec.gates"
 local GROUPS <const> = require "spec.groups"
 local ci_plan <const> = require "scripts.suite.ci_plan"
 
@@ -30,18 +31,13 @@ local function run(name)
   total.failed = total.failed + failed
 end
 
-local function omit(name, is_required)
-  omitted[#omitted + 1] = name
-  if not is_required then return end
-  print(("FAILED: the changes require the group %s, but it might not finish in time"):format(name))
-  total.failed = total.failed + 1
-end
+local function omit(name) omitted[#omitted + 1] = name end
 
 local changed <const> = {}
 for path in io.lines() do changed[#changed + 1] = path end
 io.stdout:setvbuf "line"
-local seed <const> = assert(math.tointeger(arg[2]))
-ci_plan.run(GROUPS, changed, seed, { elapsed_minutes = elapsed_minutes, run = run, omit = omit })
-print(("ci: %.1f minutes in total; groups that did not run: %s"):format(elapsed_minutes(), table.concat(omitted, " ")))
+ci_plan.run(GROUPS, GATES, changed, { elapsed_minutes = elapsed_minutes, run = run, omit = omit })
+print(("ci: %.1f minutes in total"):format(elapsed_minutes()))
+if omitted[1] then print("ci: there was no time for these groups; run scripts/test " .. table.concat(omitted, " ")) end
 print(("%d skipped\n%d passed, %d failed"):format(total.skipped, total.passed, total.failed))
 os.exit(total.failed == 0)

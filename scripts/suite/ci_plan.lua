@@ -1,57 +1,91 @@
--- Decides which long groups CI runs after the default tier. Each decision uses the time that has really elapsed.
+-- Decides which long groups CI runs after the default tier, from the gates of the changed files (spec/gates.lua).
 
 local groups <const> = require "scripts.suite.groups"
 
 local M <const> = {}
 
---- An optional group starts only if it is expected to end within this many minutes of the start of CI.
+--- No gate, including the default tier, may be listed with a longer duration.
+M.GATE_MINUTES_MAX = 55
+--- After the first gate, a group starts only if it is expected to end within this many minutes of the start of CI.
 M.BUDGET_MINUTES = 64
 --- CI stops whatever still runs at this time, and fails. The CI service itself stops the run at 90 minutes.
 M.DEADLINE_MINUTES = 80
--- A group starts only if it would meet the deadline even if it took this many times as long as expected.
-local SAFETY_FACTOR <const> = 1.4
+
+---@class suite.gate
+---@field paths string Path prefixes, separated by white space. A file belongs to the gate with the longest prefix.
+---@field groups string The long groups that CI runs after the default tier if one of those files has changed.
 
 ---@class suite.ci_host
 ---@field elapsed_minutes fun(): number The time since CI started.
 ---@field run fun(name: string) Runs a group.
----@field omit fun(name: string, is_required: boolean) Reports a group for which there is no time.
+---@field omit fun(name: string) Reports a group for which there is no time.
 
--- Returns the groups that the changes require, the others that cover a change, and the rest. The seed rotates the
--- order of the optional groups, so that each of them comes first for some commits.
-local function by_priority(list, changed, seed)
-  local required <const>, related <const>, others <const> = {}, {}, {}
-  for _, group in ipairs(list) do
-    local is_required <const> = groups.has_prefix(changed, group.required_by or "")
-    table.insert(is_required and required or groups.covers(group, changed) and related or others, group)
+--- Returns the gate of a file.
+---@param gates suite.gate[]
+---@param path string
+---@return suite.gate?
+function M.gate_of(gates, path)
+  local found, found_length = nil, 0
+  for _, gate in ipairs(gates) do
+    for prefix in gate.paths:gmatch "%S+" do
+      if #prefix > found_length and path:sub(1, #prefix) == prefix then found, found_length = gate, #prefix end
+    end
   end
-  local function rotate(part)
-    local rotated <const> = {}
-    for i = 1, #part do rotated[i] = part[1 + (i + seed) % #part] end
-    return rotated
-  end
-  return required, rotate(related), rotate(others)
+  return found
 end
 
---- Runs the default tier, and then the long groups for which there is time.
----@param list suite.group[] The default tier, followed by the long groups.
+--- Returns the listed duration of a gate, including the default tier.
+---@param list suite.group[] The default tier, followed by the other groups.
+---@param gate suite.gate
+---@return number
+function M.gate_minutes(list, gate)
+  local minutes = list[1].minutes
+  for name in gate.groups:gmatch "%S+" do minutes = minutes + groups.find(list, name).minutes end
+  return minutes
+end
+
+--- Returns the long groups that the changes need: those of their gates, in the order of the gates, and then those
+--- that contain a changed test.
+---@param list suite.group[]
+---@param gates suite.gate[]
+---@param changed string[]
+---@return suite.group[] needed
+---@return integer first_gate_size The number of groups that belong to the first gate.
+function M.needed(list, gates, changed)
+  local needed <const>, is_needed <const>, is_touched <const>, first_gate_size = {}, {}, {}, nil
+  local function add(group)
+    if not is_needed[group] and not group.is_default then needed[#needed + 1], is_needed[group] = group, true end
+  end
+  for _, path in ipairs(changed) do is_touched[M.gate_of(gates, path) or path] = true end
+  for _, gate in ipairs(gates) do
+    if is_touched[gate] then
+      for name in gate.groups:gmatch "%S+" do add(groups.find(list, name)) end
+      first_gate_size = first_gate_size or #needed
+    end
+  end
+  for _, path in ipairs(changed) do
+    local c_test <const> = path:match "^runtime/test/[^/]*/test_([^/]*)%.c$"
+    add(groups.owner(list, c_test and "c/" .. c_test or path))
+  end
+  return needed, first_gate_size or 0
+end
+
+--- Runs the default tier, the whole first gate, and the other needed groups for which there is time.
+---@param list suite.group[]
+---@param gates suite.gate[]
 ---@param changed string[] The paths that the submission changes.
----@param seed integer
 ---@param host suite.ci_host
-function M.run(list, changed, seed, host)
+function M.run(list, gates, changed, host)
   local started <const> = host.elapsed_minutes()
   host.run(list[1].name)
   -- If the default tier was slower than usual, the long groups will be too.
   local slowness <const> = math.max(1, (host.elapsed_minutes() - started) / list[1].minutes)
-  for priority, part in ipairs { by_priority({ table.unpack(list, 2) }, changed, seed) } do
-    for _, group in ipairs(part) do
-      local elapsed <const>, expected <const> = host.elapsed_minutes(), slowness * group.minutes
-      local is_required <const> = priority == 1
-      local is_safe <const> = elapsed + SAFETY_FACTOR * expected <= M.DEADLINE_MINUTES
-      if is_safe and (is_required or elapsed + expected <= M.BUDGET_MINUTES) then
-        host.run(group.name)
-      else
-        host.omit(group.name, is_required)
-      end
+  local needed <const>, first_gate_size <const> = M.needed(list, gates, changed)
+  for i, group in ipairs(needed) do
+    if i <= first_gate_size or host.elapsed_minutes() + slowness * group.minutes <= M.BUDGET_MINUTES then
+      host.run(group.name)
+    else
+      host.omit(group.name)
     end
   end
 end

@@ -1,14 +1,17 @@
--- Assigns jobs to the long groups of spec/groups.lua, and finds the groups that cover a change.
+-- Assigns jobs to the groups of spec/groups.lua.
 
 local M <const> = {}
 
 ---@class suite.group
 ---@field name string
----@field minutes number The duration on two cores of a new machine that has run only the default tier. It includes
---- the group's own setup and builds.
+---@field minutes number? The duration on two cores of a new machine that has run only the default tier. It includes
+--- the group's own setup and builds. The first group has the duration of the whole default tier.
+---@field is_estimated boolean? Whether `minutes` has not been measured in that way.
 ---@field about string
----@field covers string Path prefixes, separated by white space. CI prefers the group if a file below one has changed.
----@field required_by string? Path prefixes. CI always runs the group if a file below one has changed.
+---@field is_default boolean? Whether the group is a part of the default tier.
+---@field is_gate_only boolean? Whether `scripts/test --all` omits the group, because it does not test the product.
+---@field includes string? Groups whose tests this one runs too. Its pass is recorded for them as well.
+---@field reads string? Prefixes of the further inputs of the group. inputs.lua explains which it has without them.
 ---@field tests string? Names of jobs, separated by white space. `*` matches any characters.
 ---@field setup string? A shell command that installs what the group needs.
 ---@field commands suite.command[]? The jobs that exist only in this group.
@@ -24,56 +27,48 @@ local M <const> = {}
 ---@return string
 local function to_pattern(glob) return "^" .. glob:gsub("%p", "%%%0"):gsub("%%%*", ".*") .. "$" end
 
---- Sets the field `group` of each long job. An exact name takes precedence over a pattern, and the group "default"
---- retains jobs in the default tier. Raises an error if a name matches nothing, or if a job is in two groups.
+--- Returns the group with this name, or raises an error.
+---@param groups suite.group[]
+---@param name string
+---@return suite.group
+function M.find(groups, name)
+  for _, group in ipairs(groups) do
+    if group.name == name then return group end
+  end
+  error(("there is no group '%s'; scripts/test --list lists them"):format(name), 0)
+end
+
+--- Returns the group of a job. An exact name takes precedence over a pattern, and a job that no group lists belongs to
+--- the first group. Raises an error if two groups list the job.
+---@param groups suite.group[]
+---@param name string
+---@return suite.group
+function M.owner(groups, name)
+  local owners <const> = {}
+  for _, group in ipairs(groups) do
+    for glob in (group.tests or ""):gmatch "%S+" do
+      local kind <const> = glob == name and "exact" or glob:find "%*" and name:find(to_pattern(glob)) and "matched"
+      if kind and owners[kind] then
+        error(("spec/groups.lua lists %s twice, in %s and in %s"):format(name, owners[kind].name, group.name), 0)
+      end
+      if kind then owners[kind] = group end
+    end
+  end
+  return owners.exact or owners.matched or groups[1]
+end
+
+--- Sets the field `group` of each job that has none. Raises an error if a group lists a job that does not exist.
 ---@param groups suite.group[]
 ---@param jobs suite.job[]
 function M.assign(groups, jobs)
-  local exact <const>, matched <const> = {}, {}
+  for _, job in ipairs(jobs) do job.group = job.group or M.owner(groups, job.name) end
   for _, group in ipairs(groups) do
     for glob in (group.tests or ""):gmatch "%S+" do
-      local owners <const>, pattern <const>, is_used = glob:find "%*" and matched or exact, to_pattern(glob), false
-      for _, job in ipairs(jobs) do
-        if job.name:find(pattern) then
-          if owners[job] then
-            error(("spec/groups.lua lists %s twice, in %s and in %s"):format(job.name, owners[job], group.name), 0)
-          end
-          owners[job], is_used = group.name, true
-        end
-      end
-      if not is_used then error(("spec/groups.lua lists %s, but no such test exists"):format(glob), 0) end
+      local pattern <const>, exists = to_pattern(glob), false
+      for _, job in ipairs(jobs) do exists = exists or job.name:find(pattern) ~= nil end
+      if not exists then error(("spec/groups.lua lists %s, but no such test exists"):format(glob), 0) end
     end
   end
-  for _, job in ipairs(jobs) do
-    local name <const> = exact[job] or matched[job]
-    if name and name ~= "default" then job.group = name end
-  end
-end
-
---- Returns whether one of the paths starts with one of the prefixes.
----@param paths string[]
----@param prefixes string Separated by white space.
----@return boolean
-function M.has_prefix(paths, prefixes)
-  for prefix in prefixes:gmatch "%S+" do
-    for _, path in ipairs(paths) do
-      if path:sub(1, #prefix) == prefix then return true end
-    end
-  end
-  return false
-end
-
---- Returns whether one of the paths is a file that the group covers, or one of its tests.
----@param group suite.group
----@param paths string[]
----@return boolean
-function M.covers(group, paths)
-  for glob in (group.tests or ""):gmatch "%S+" do
-    for _, path in ipairs(paths) do
-      if path:find(to_pattern(glob)) then return true end
-    end
-  end
-  return M.has_prefix(paths, group.covers)
 end
 
 return M

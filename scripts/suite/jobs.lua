@@ -32,7 +32,7 @@ local DEBUG <const> = ("SPEC_BUILD=build/%s "):format(PRESET)
 
 -- The build "programs" is the part of the debug build that most jobs need. They can start before "debug" has finished.
 local BUILDS <const> = { "programs", PRESET, "release", "asan", "tsan" }
-local PROGRAMS <const> = { programs = "installed mycorrizal-previous" }
+local PROGRAMS <const> = { programs = "installed mycorrizal-features" }
 local RELEASE <const> = { release = "installed" }
 local BOTH <const> = { programs = PROGRAMS.programs, release = RELEASE.release }
 
@@ -47,7 +47,8 @@ function LIST.commands(add, groups)
       local format <const> = command.tap and "tap" or command.report and "report" or nil
       local guard <const> = command.root and '[ "$(id -u)" = 0 ] || exec echo "1..0 # SKIP it needs root"; ' or ""
       local job <const> = add(command[1], guard .. command[1], format, BOTH)
-      job.group, job.pattern, job.background, job.timeout = group.name, command.report, command.background, 3600
+      job.group, job.pattern, job.background = group, command.report, command.background
+      job.timeout = 60 * math.max(60, 3 * math.ceil(group.minutes))
     end
   end
 end

@@ -48,11 +48,14 @@ local function skip_text(line)
     or text:upper():find "^%s*OK .*# *SKIP" and text:match "^%s*ok [%d%s-]*(.*)"
 end
 
-local function is_accepted(skip)
+--- Returns whether skips.lua gives the reason for a skip.
+---@param skip string
+---@return boolean
+function M.is_expected_skip(skip)
   for text in pairs(ACCEPTED_SKIPS) do
     if skip:find(text, 1, true) then return true end
   end
-  return os.getenv "CI" ~= "true"
+  return false
 end
 
 -- Most programs print their plan last, so one that ends early has results but no plan.
@@ -107,7 +110,7 @@ function M.count(job, output)
   end
   if problems[1] then counts.failed = math.max(counts.failed, 1) elseif is_empty then counts.passed = 1 end
   for _, skip in ipairs(skips) do
-    local counter <const> = is_accepted(skip) and "skipped" or "failed"
+    local counter <const> = (M.is_expected_skip(skip) or os.getenv "CI" ~= "true") and "skipped" or "failed"
     counts[counter] = counts[counter] + 1
     if counter == "failed" then problems[#problems + 1] = "scripts/suite/skips.lua does not accept: " .. skip end
   end

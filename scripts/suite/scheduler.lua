@@ -17,7 +17,7 @@ local M <const> = {}
 ---@field format suite.format? How the output reports results (default: the exit status is the only result).
 ---@field pattern string? For the format "report".
 ---@field timeout integer? In seconds. The timeout only detects hangs.
----@field group string? The long group, if the job is not in the default tier.
+---@field group suite.group? A build has none.
 ---@field log string? The file that receives the output.
 ---@field status integer? The exit status, once the job has finished.
 ---@field seconds number?

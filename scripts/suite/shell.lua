@@ -13,6 +13,19 @@ function M.lines(command)
   return lines
 end
 
+--- Returns the lines that a command prints for this input.
+---@param command string
+---@param input string
+---@return string[]
+function M.filter(command, input)
+  local path <const> = os.tmpname()
+  local _ <close> = setmetatable({}, { __close = function() os.remove(path) end })
+  local file <const> = assert(io.open(path, "w"))
+  assert(file:write(input))
+  assert(file:close())
+  return M.lines(("%s <%q"):format(command, path))
+end
+
 --- Returns the paths that match shell patterns, in alphabetical order.
 ---@param patterns string
 ---@return string[]

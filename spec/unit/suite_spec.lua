@@ -1,7 +1,5 @@
 -- The test runner must never report a failure as a success, or lose a test between the tiers.
 
-local GROUPS <const> = require "spec.groups"
-local ci_plan <const> = require "scripts.suite.ci_plan"
 local groups <const> = require "scripts.suite.groups"
 local helper <const> = require "spec.support.helper"
 local results <const> = require "scripts.suite.results"
@@ -100,103 +98,18 @@ describe("long groups", function()
   local function assign(list)
     local jobs <const> = { { name = "c/a" }, { name = "c/b" }, { name = "go" } }
     groups.assign(list, jobs)
-    return ("%s %s %s"):format(jobs[1].group, jobs[2].group, jobs[3].group)
+    return ("%s %s %s"):format(jobs[1].group.name, jobs[2].group.name, jobs[3].group.name)
   end
 
   it("leave unlisted tests in the default tier, and let a name override a pattern", function()
-    assert.equal("nil long nil", assign { { name = "default", tests = "c/a" }, { name = "long", tests = "c/*" } })
+    local list <const> = { { name = "default", tests = "c/a" }, { name = "long", tests = "c/*" } }
+    assert.equal("default long default", assign(list))
   end)
 
   it("reject a test that is in two groups, or that does not exist", function()
     local twice <const> = { { name = "x", tests = "go" }, { name = "y", tests = "go" } }
     assert.error_matches(function() assign(twice) end, "go twice")
     assert.error_matches(function() assign { { name = "x", tests = "c/gone" } } end, "no such test")
-  end)
-end)
-
-describe("CI", function()
-  local SETUP_MINUTES <const>, SPLIT_MINUTES <const> = 4, 10
-  local REQUIRED <const> = { "simulator", "sanitizers", "sanitizers-slow", "tsan", "cluster" }
-
-  -- Runs the real groups on a simulated clock. Returns the groups that ran, the required ones that did not, and the
-  -- total duration. `factor` returns how many times as long as listed a group takes.
-  local function simulate(changed, seed, factor)
-    local minutes <const>, ran <const>, missing <const>, elapsed = {}, {}, {}, SETUP_MINUTES
-    for _, group in ipairs(GROUPS) do minutes[group.name] = group.minutes end
-    ci_plan.run(GROUPS, changed, seed, {
-      elapsed_minutes = function() return elapsed end,
-      run = function(name) ran[name], elapsed = true, elapsed + minutes[name] * (factor and factor(name) or 1) end,
-      omit = function(name, is_required) missing[#missing + 1] = is_required and name or nil end,
-    })
-    return ran, missing, elapsed
-  end
-
-  local function is_reached(name, changed)
-    for seed = 1, #GROUPS do
-      if simulate(changed, seed)[name] then return true end
-    end
-    return false
-  end
-
-  it("runs the simulator, the sanitizers and the cluster tests for a change to runtime/, in 65 minutes", function()
-    for seed = 1, #GROUPS do
-      local ran <const>, _, elapsed <const> = simulate({ "docs/c.md", "runtime/base/map.c" }, seed)
-      for _, name in ipairs(REQUIRED) do assert.is_true(ran[name], name) end
-      assert.is_true(elapsed <= 65)
-    end
-  end)
-
-  it("reaches every group", function()
-    for _, group in ipairs(GROUPS) do assert.is_true(is_reached(group.name, { "LICENSE" }), group.name) end
-  end)
-
-  it("reaches a group beside the required ones, unless it is one that cannot be split", function()
-    local too_long <const> = {}
-    for _, group in ipairs { table.unpack(GROUPS, 2) } do
-      if group.minutes > SPLIT_MINUTES then
-        too_long[#too_long + 1] = group.name
-      else
-        assert.is_true(is_reached(group.name, { "runtime/x.c", group.covers:match "%S+" }), group.name)
-      end
-    end
-    assert.same({ "coverage", "windows" }, too_long)
-  end)
-
-  it("prefers the groups that cover a change", function()
-    for seed = 1, #GROUPS do assert.is_true(simulate({ "modules/connectors/kafka/init.lua" }, seed).kafka) end
-  end)
-
-  it("meets its deadline on a slow machine, and if every long group takes longer than listed", function()
-    for _, factor in ipairs { function() return 1.8 end, function(name) return name == "default" and 1 or 1.4 end } do
-      for seed = 1, #GROUPS do
-        for _, path in ipairs { "LICENSE", "runtime/x.c" } do
-          assert.is_true(select(3, simulate({ path }, seed, factor)) <= ci_plan.DEADLINE_MINUTES)
-        end
-      end
-    end
-  end)
-
-  it("reports a required group for which there is no time", function()
-    assert.same(REQUIRED, (select(2, simulate({ "runtime/x.c" }, 1, function() return 4 end))))
-  end)
-
-  -- Runs the main program of CI with a stand-in for scripts/test. Returns its status and its last two lines.
-  local function run_ci(script, seconds_elapsed)
-    local folder <const> = helper.new_folder()
-    local ran <const> = helper.run_program { "bash", "-ec", [[
-      mkdir "$0/scripts" && printf '#!/bin/sh\n%s\n' "$1" >"$0/scripts/test" && chmod +x "$0/scripts/test"
-      top=$PWD && cd "$0" && LUA_PATH="$top/?.lua" lua5.4 "$top/scripts/suite/ci.lua" "$2" 1 </dev/null]],
-      folder, script, tostring(seconds_elapsed) }
-    helper.remove(folder)
-    return ("%d: %s"):format(ran.status, ran.out:match "[^\n]*\n[^\n]*\n$")
-  end
-
-  it("passes only if each run of scripts/test ends with a verdict, before the deadline", function()
-    local LATE <const> = 70 * 60 -- There is no time for a long group.
-    assert.equal("0: 2 skipped\n3 passed, 0 failed\n", run_ci("echo 2 skipped; echo 3 passed, 0 failed", LATE))
-    assert.equal("1: 0 skipped\n3 passed, 2 failed\n", run_ci("echo 3 passed, 2 failed; exit 1", LATE))
-    assert.equal("1: 0 skipped\n0 passed, 1 failed\n", run_ci("true", LATE))
-    assert.equal("1: 0 skipped\n0 passed, 1 failed\n", run_ci("sleep 1000", 60 * ci_plan.DEADLINE_MINUTES - 1))
   end)
 end)
 

@@ -1,0 +1,62 @@
+-- The gates: the long groups that CI runs after the default tier when a file changes. A file belongs to the gate with
+-- the longest prefix of its path. If a submission needs more than fits, the earlier gates come first.
+-- `scripts/test --list` prints the duration of each gate, and spec/unit/gates_spec.lua checks the limit.
+
+local CLUSTER <const> = "simulator sanitizers cluster consistency-short backup"
+local NATIVE <const> = "tidy types sanitizers"
+
+---@type suite.gate[]
+return {
+  -- The core
+  { paths = "runtime/", groups = "tidy types tsan " .. CLUSTER },
+  { paths = "lua/", groups = "types " .. CLUSTER .. " pulse" },
+  { paths = "pulse/", groups = "tidy types pulse cluster" },
+
+  -- The modules. Each list has the comparison with the module's peer.
+  { paths = "modules/redis/", groups = NATIVE .. " redis cost" },
+  { paths = "modules/nats/", groups = NATIVE .. " nats" },
+  { paths = "modules/listener/", groups = NATIVE .. " redis nats control" },
+  { paths = "modules/control/ modules/http/ modules/jose/ modules/metrics/", groups = NATIVE .. " control leaks" },
+  { paths = "modules/s3/ modules/s3-libs3/ modules/curl/", groups = NATIVE .. " backup backup-slow connectors" },
+  {
+    paths = "modules/workflow/ modules/transforms/ modules/daemon/",
+    groups = NATIVE .. " workflows connectors values replicas",
+  },
+  {
+    paths = "modules/connectors/ modules/parquet/ modules/unpack/ modules/xml/",
+    groups = NATIVE .. " workflows connectors values",
+  },
+  {
+    paths = "modules/connectors/postgres modules/connectors/mysql modules/connectors/sql",
+    groups = "tidy types databases values replicas cut-over",
+  },
+  { paths = "modules/connectors/kafka/", groups = "tidy types values kafka" },
+  {
+    paths = "modules/connectors/elasticsearch/ modules/connectors/loki/ modules/connectors/otlp/ modules/otel/",
+    groups = "types workflows logs",
+  },
+  { paths = "modules/", groups = NATIVE .. " core-only" },
+
+  -- The manual
+  {
+    paths = [[docs/ mkdocs.yml README.md CONTRIBUTING.md LICENSE runtime/README.md lua/README.md modules/README.md
+      scripts/manual/ scripts/examples/]],
+    groups = "types manual",
+  },
+
+  -- The build, the packages and the ports
+  { paths = "CMakeLists.txt CMakePresets.json cmake/", groups = "core-only install sdk" },
+  { paths = "scripts/install-test spec/examples/", groups = "install" },
+  { paths = "scripts/sdk spec/sdk/", groups = "sdk sdk-musl" },
+  { paths = "scripts/archive scripts/deploy/ scripts/kubernetes-lab spec/deploy/", groups = "deploy kubernetes" },
+  { paths = "scripts/ports spec/ports/ cmake/toolchains/ cmake/windows/", groups = "windows arm64" },
+
+  -- The tests and their tools
+  { paths = "spec/seeds.txt scripts/sim-campaign scripts/models", groups = "simulator" },
+  { paths = "spec/consistency/ scripts/consistency", groups = "types consistency failover" },
+  { paths = "spec/interop/ scripts/interop", groups = "types redis-clients nats-clients kafka logs" },
+  { paths = "spec/released/ scripts/released scripts/mutants", groups = "connectors tools" },
+  { paths = "scripts/bench/ scripts/soak", groups = "tidy types cost endurance benchmarks workflow-benchmarks" },
+  { paths = "scripts/check .clang-tidy .cppcheck .luarc.json", groups = "tidy types analysis" },
+  { paths = "scripts/ spec/ .ci/ .clang-format .gitignore .luacheckrc", groups = "types cluster" },
+}

@@ -1,0 +1,104 @@
+-- CI must run the same groups for every change to a directory, within its time limit.
+
+local GATES <const> = require "spec.gates"
+local GROUPS <const> = require "spec.groups"
+local ci_plan <const> = require "scripts.suite.ci_plan"
+local groups <const> = require "scripts.suite.groups"
+local helper <const> = require "spec.support.helper"
+local shell <const> = require "scripts.suite.shell"
+
+local SETUP_MINUTES <const> = 4
+
+-- Runs CI on a simulated clock, on which each group takes `slowness` times as long as listed. Returns the names of the
+-- groups that ran and of those that were omitted, each surrounded by spaces, and the total duration.
+local function simulate(changed, slowness)
+  local ran, omitted, elapsed = " ", " ", SETUP_MINUTES
+  ci_plan.run(GROUPS, GATES, changed, {
+    elapsed_minutes = function() return elapsed end,
+    run = function(name)
+      ran, elapsed = ran .. name .. " ", elapsed + groups.find(GROUPS, name).minutes * (slowness or 1)
+    end,
+    omit = function(name) omitted = omitted .. name .. " " end,
+  })
+  return ran, omitted, elapsed
+end
+
+local function assert_runs(path, names)
+  local ran <const>, omitted <const> = simulate { path }
+  for name in names:gmatch "%S+" do assert.matches(" " .. name .. " ", ran, 1, true) end
+  assert.equal(" ", omitted)
+end
+
+describe("the gates", function()
+  local files <const> = shell.lines "git ls-files"
+
+  it("cover every file, and name only paths that exist", function()
+    for _, path in ipairs(files) do assert(ci_plan.gate_of(GATES, path), "no gate has " .. path) end
+    local listing <const> = "\n" .. table.concat(files, "\n")
+    for _, gate in ipairs(GATES) do
+      for prefix in gate.paths:gmatch "%S+" do assert(listing:find("\n" .. prefix, 1, true), prefix) end
+    end
+  end)
+
+  it("fit into their time limit", function()
+    for _, gate in ipairs(GATES) do
+      assert(ci_plan.gate_minutes(GROUPS, gate) <= ci_plan.GATE_MINUTES_MAX, "too long: " .. gate.paths)
+    end
+  end)
+
+  it("run the simulator, the sanitizers, and the cluster, consistency and backup tests for the core", function()
+    for _, path in ipairs { "runtime/core/client/client.c", "lua/mycorrizal/task.lua" } do
+      assert_runs(path, "default simulator sanitizers cluster consistency-short backup")
+    end
+  end)
+
+  it("compare a module with its peer", function()
+    assert_runs("modules/redis/engine/run.c", "redis")
+    assert_runs("modules/nats/init.lua", "nats")
+    assert_runs("modules/connectors/kafka/init.lua", "kafka")
+    assert_runs("modules/connectors/mysql-changes/init.lua", "databases")
+  end)
+
+  it("run no test of the core for a change to the manual", function()
+    assert.equal(" default types manual ", (simulate { "docs/c.md", "runtime/README.md" }))
+  end)
+
+  it("are followed by the group of a changed test", function()
+    assert_runs("spec/control/leaks_spec.lua", "leaks")
+    assert.matches(" core ", table.concat({ simulate { "runtime/test/route/test_route.c" } }, "", 1, 2))
+  end)
+
+  it("start with the whole gate of the core, and name what does not fit into 65 minutes", function()
+    local changed <const> = { "modules/connectors/kafka/init.lua", "modules/nats/init.lua", "cmake/Sdk.cmake" }
+    changed[#changed + 1] = "runtime/base/map.c"
+    local core <const> = simulate { "runtime/base/map.c" }
+    local ran <const>, omitted <const>, elapsed <const> = simulate(changed)
+    assert.equal(core, ran:sub(1, #core))
+    assert.is_true(elapsed <= 65)
+    assert.not_equal(" ", omitted)
+    for _, group in ipairs((ci_plan.needed(GROUPS, GATES, changed))) do
+      assert.matches(" " .. group.name .. " ", ran .. omitted, 1, true)
+    end
+    assert.equal(core, (simulate(changed, 1.35)))
+  end)
+end)
+
+describe("CI", function()
+  -- Runs the main program of CI with a stand-in for scripts/test. Returns its status and its last two lines.
+  local function run_ci(script, seconds_elapsed)
+    local folder <const> = helper.new_folder()
+    local ran <const> = helper.run_program { "bash", "-ec", [[
+      mkdir "$0/scripts" && printf '#!/bin/sh\n%s\n' "$1" >"$0/scripts/test" && chmod +x "$0/scripts/test"
+      top=$PWD && cd "$0" && LUA_PATH="$top/?.lua" lua5.4 "$top/scripts/suite/ci.lua" "$2" </dev/null]],
+      folder, script, tostring(seconds_elapsed) }
+    helper.remove(folder)
+    return ("%d: %s"):format(ran.status, ran.out:match "[^\n]*\n[^\n]*\n$")
+  end
+
+  it("passes only if each run of scripts/test ends with a verdict, before the deadline", function()
+    assert.equal("0: 2 skipped\n3 passed, 0 failed\n", run_ci("echo 2 skipped; echo 3 passed, 0 failed", 0))
+    assert.equal("1: 0 skipped\n3 passed, 2 failed\n", run_ci("echo 3 passed, 2 failed; exit 1", 0))
+    assert.equal("1: 0 skipped\n0 passed, 1 failed\n", run_ci("true", 0))
+    assert.equal("1: 0 skipped\n0 passed, 1 failed\n", run_ci("sleep 1000", 60 * ci_plan.DEADLINE_MINUTES - 1))
+  end)
+end)

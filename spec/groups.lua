@@ -25,8 +25,8 @@ local groups <const> = {
     name = "default-checks", is_default = true, about = "The quick static checks, and the tests of the test suite",
     reads = "spec/",
     tests = [[
-      check:format check:lua check:shell check:page spec/unit/gates_spec.lua spec/unit/record_spec.lua
-      spec/unit/suite_spec.lua]],
+      check:format check:lua check:shell check:page spec/unit/gates_spec.lua
+      spec/unit/recorded_results_spec.lua spec/unit/suite_spec.lua]],
   },
   {
     name = "default-manual", is_default = true, about = "The first pages of the manual, and what is compared with it",

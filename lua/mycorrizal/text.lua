@@ -1,5 +1,6 @@
 -- What people write for durations and sizes: a number, or a number with a unit.
 
+local call_site <const> = require "mycorrizal.util.call_site"
 local core <const> = require "mycorrizal.core"
 
 local M <const> = {}
@@ -29,12 +30,15 @@ function M.parse_duration(value)
   return number * factor
 end
 
+local function raise_for_option(name, message) error(("%s: %s"):format(name, message), (select(2, call_site()))) end
+
 --- The same; raises.
 ---@param value number|string
+---@param name string? The argument or option that the error names.
 ---@return number ms
-function M.duration_ms(value)
+function M.duration_ms(value, name)
   local ms, message = M.parse_duration(value)
-  return ms or error(message, 3)
+  return ms or name and raise_for_option(name, message) or error(message, 3)
 end
 
 local MILLISECONDS_MIN <const> = 1e11 -- The year 1973 in milliseconds, and the year 5138 in seconds.
@@ -44,7 +48,7 @@ local MILLISECONDS_MIN <const> = 1e11 -- The year 1973 in milliseconds, and the 
 ---@param milliseconds_min number? the smallest value that is in milliseconds
 ---@return number ms
 function M.unix_time_ms(at, milliseconds_min)
-  local ms <const> = at < (milliseconds_min or MILLISECONDS_MIN) and at * 1000 or at
+  local ms <const> = at < (milliseconds_min or MILLISECONDS_MIN) and at * 1000.0 or at
   return math.tointeger(ms) or math.floor(ms + 0.5)
 end
 
@@ -120,11 +124,12 @@ end
 
 --- Bytes of "64MiB" or of a number; raises when it is neither.
 ---@param value number|string
+---@param name string? The option that the error names.
 ---@return integer bytes
-function M.size_bytes(value)
+function M.size_bytes(value, name)
   if type(value) == "number" then value = ("%.0f"):format(value // 1) end
   local bytes, message = core.size((tostring(value):gsub("%s", "")))
-  return bytes or error(message, 3)
+  return bytes or name and raise_for_option(name, message) or error(message, 3)
 end
 
 -- Returns a function that writes the bytes of a class, and C1 control characters, as \xNN.
@@ -253,7 +258,7 @@ end
 function M.optional_ms(options, name)
   local value = options and options[name]
   if value == nil then return 0 end
-  return math.max(1, math.ceil(M.duration_ms(value)))
+  return math.max(1, math.ceil(M.duration_ms(value, name)))
 end
 
 return M

@@ -176,7 +176,8 @@ static int protected_call_ready(lua_State *L)
 
 void myco_bridge_on_ready(struct myco_bridge *bridge)
 {
-    myco__state_enter(&bridge->state, protected_call_ready, bridge, NULL);
+    /* A Lua error is logged, and no caller waits for it. */
+    (void)myco__state_enter(&bridge->state, protected_call_ready, bridge, NULL);
 }
 
 void myco_bridge_collect_garbage(struct myco_bridge *bridge)

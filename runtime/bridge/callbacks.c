@@ -3,6 +3,7 @@
 
 #include "base/mem.h"
 #include "bridge/mailbox.h"
+#include "sandbox/lua_numbers.h"
 
 struct myco__callback *myco__callback_new(lua_State *L, int function)
 {
@@ -52,7 +53,7 @@ static void wrap_in_userdata(lua_State *L, int first, const struct myco__callbac
 {
     if (!lua_isinteger(L, first)) return; /* The open failed, so there is no address. */
     void **handle = lua_newuserdatauv(L, sizeof *handle, 1);
-    *handle = (void *)(uintptr_t)lua_tointeger(L, first);
+    *handle = (void *)(uintptr_t)myco__check_i64(L, first, "the address");
     luaL_newmetatable(L, callback->handle_type);
     lua_setmetatable(L, -2);
     lua_rawgeti(L, LUA_REGISTRYINDEX, callback->node_ref);
@@ -82,7 +83,8 @@ void myco__callback_invoke(struct myco__callback *callback, myco__push_cb push, 
     if (is_on_other_thread(callback))
         myco__mailbox_post(callback, push, payload, false);
     else if (callback->state)
-        myco__state_enter(callback->state, protected_invoke, &invocation, NULL);
+        /* A Lua error is logged, and no caller waits for it. */
+        (void)myco__state_enter(callback->state, protected_invoke, &invocation, NULL);
 }
 
 void myco__callback_finish(struct myco__callback *callback, myco__push_cb push, const void *payload)

@@ -130,13 +130,12 @@ static const char *find_location(const char *file, const char *const names[], ch
 /* Pushes a string, number or boolean as a string. A float such as 2^4 becomes "16". */
 static void push_scalar_string(lua_State *L, int index)
 {
-    if (lua_type(L, index) == LUA_TNUMBER && !lua_isinteger(L, index)) {
-        char text[64];
-        snprintf(text, sizeof text, "%g", lua_tonumber(L, index));
-        lua_pushstring(L, text);
-    } else {
+    int is_integer;
+    lua_Integer integer = lua_tointegerx(L, index, &is_integer);
+    if (is_integer && lua_type(L, index) == LUA_TNUMBER)
+        lua_pushfstring(L, "%I", integer);
+    else
         luaL_tolstring(L, index, NULL);
-    }
 }
 
 /* Pushes a table as a string, in key order: "a,b" for a list, and "rack=7,zone=a" for a map. */
@@ -253,9 +252,8 @@ static void check_septum(lua_State *L, const struct config_reader *reader)
     if (!myco__state_name_is_valid(name))
         myco_err(&err, MYCO_EINVAL,
             "the name of a septum must be 1 to 63 printable characters without spaces");
-    else
-        myco_septum_options_parse(&options, push_option_as_string(L, spec_index), &err);
-    if (!err.code) return;
+    else if (myco_septum_options_parse(&options, push_option_as_string(L, spec_index), &err) == 0)
+        return;
     find_location(reader->path, (const char *const[]){"septa", name, NULL}, text);
     luaL_error(L, "\1%s: septum %s: %s", text, name, err.message);
 }

@@ -68,7 +68,7 @@ static int push_library_file(lua_State *L, const char *name,
     int rc = myco_lua_file_read(myco__library_override_dir(L), name, source, path, &err);
     if (rc == MYCO_ENOTFOUND) return 0;
     if (rc) return luaL_error(L, "%s", err.message);
-    push(L, myco_buf_as_slice(source), path);
+    (void)push(L, myco_buf_as_slice(source), path); /* It pushes one value, or raises an error. */
     /* Free it now: the garbage collector does not know its size, and would free it late. */
     myco_buf_free(source);
     lua_pushstring(L, path);

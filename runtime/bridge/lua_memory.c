@@ -135,7 +135,8 @@ static void on_collection_timer(uv_timer_t *timer)
 {
     struct myco__lua_state *state = timer->data;
     struct myco__lua_memory *memory = &state->memory;
-    myco__state_enter(state, protected_collect_step, memory, NULL);
+    /* A Lua error is logged, and no caller waits for it. */
+    (void)myco__state_enter(state, protected_collect_step, memory, NULL);
     if (memory->collection.cycles_left) return;
     uv_timer_stop(timer);
     memory->collection.entry = atomic_load(&state->watchdog.entry);

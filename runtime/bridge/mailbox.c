@@ -3,6 +3,7 @@
 
 #include <lauxlib.h>
 
+#include "base/assert.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "platform/race_detector.h"
@@ -90,9 +91,10 @@ static void encode_or_fail(struct myco__mailbox *mailbox, myco__push_cb push, co
     struct mailbox_message *message)
 {
     myco_mutex_lock(&mailbox->scratch_mutex);
-    if (!encode_message(mailbox->scratch_state, push, payload, message))
-        encode_message(mailbox->scratch_state, push_failure,
-            "out of memory while passing the result to the calling thread", message);
+    bool is_encoded = encode_message(mailbox->scratch_state, push, payload, message) ||
+                      encode_message(mailbox->scratch_state, push_failure,
+                          "out of memory while passing the result to the calling thread", message);
+    MYCO_ASSERT(is_encoded); /* The error needs only small blocks of memory. */
     myco_mutex_unlock(&mailbox->scratch_mutex);
 }
 

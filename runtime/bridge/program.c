@@ -6,6 +6,7 @@
 #include "bridge/bind/bind.h"
 #include "bridge/bridge.h"
 #include "platform/sigpipe.h"
+#include "sandbox/lua_numbers.h"
 #include "sandbox/lua_path.h"
 
 struct lua_program {
@@ -22,7 +23,7 @@ struct lua_program {
 static int on_program_done(lua_State *L)
 {
     struct lua_program *program = lua_touserdata(L, lua_upvalueindex(1));
-    program->status = (int)luaL_optinteger(L, 1, 0);
+    program->status = (int)myco__opt_integer(L, 1, "the exit status", INT_MIN, INT_MAX, 0);
     program->is_done = true;
     uv_stop(program->state.loop);
     return 0;

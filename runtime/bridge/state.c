@@ -299,7 +299,8 @@ void myco__state_close_with_loop(struct myco__lua_state *state)
     uv_loop_t *loop = state->loop;
     uv_timer_init(loop, &tick_timer);
     uv_timer_start(&tick_timer, on_tick, 0, 2);
-    myco__state_enter(state, protected_close_nodes, NULL, NULL);
+    /* A Lua error is logged, and no caller waits for it. */
+    (void)myco__state_enter(state, protected_close_nodes, NULL, NULL);
     while (myco__state_drain_open_resources(state) > 0) uv_run(loop, UV_RUN_ONCE);
     uv_close((uv_handle_t *)&tick_timer, NULL);
     myco__state_close(state);

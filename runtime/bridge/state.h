@@ -12,6 +12,7 @@
 #include "bridge/lua_memory.h"
 #include "bridge/time_limit.h"
 #include "bridge/watchdog.h"
+#include "platform/optional_result.h"
 
 struct myco_object_store;
 struct myco__mailbox;
@@ -102,6 +103,6 @@ void myco__callback_invoke(
 void myco__callback_finish(
     struct myco__callback *callback, myco__push_cb push, const void *payload);
 
-/* These push nil, the message and the error's name, such as "EINVAL", and return 3. */
-int myco__push_failure(lua_State *L, int code, const char *message);
-int myco__push_err(lua_State *L, const struct myco_err *err);
+/* These push nil, the message and the error's name, such as "EINVAL", and always return 3. */
+MYCO_OPTIONAL_RESULT int myco__push_failure(lua_State *L, int code, const char *message);
+MYCO_OPTIONAL_RESULT int myco__push_err(lua_State *L, const struct myco_err *err);

@@ -33,10 +33,12 @@
  * is aborted no sooner than this. */
 #define WAITING_TICKS_MIN (5000 / MYCO__WATCHDOG_TICK_MS)
 
+#define ABORT_MS_MAX 1e12 /* 31 years. Much longer limits would overflow as nanoseconds. */
+
 static const char aborted_key; /* In the registry */
 
 /* Pushes the message of an aborted coroutine, or nil. Returns whether there is one. */
-static bool push_abort_message(lua_State *L, int coroutine)
+MYCO_OPTIONAL_RESULT static bool push_abort_message(lua_State *L, int coroutine)
 {
     coroutine = lua_absindex(L, coroutine);
     if (lua_rawgetp(L, LUA_REGISTRYINDEX, &aborted_key) == LUA_TNIL) return false;
@@ -316,6 +318,7 @@ int myco__lua_set_time_slice(lua_State *L)
     limit->guard.cpu_deadline_ns =
         myco_thread_cpu_ns() + (uint64_t)(slice_ms * 1e6) + UNYIELDABLE_NS_MAX;
     limit->guard.overdue_checks = 0;
+    if (abort_ms > ABORT_MS_MAX) abort_ms = ABORT_MS_MAX;
     limit->guard.abort_at_ns = now_ns + (uint64_t)(abort_ms > 0 ? abort_ms * 1e6 : 0);
     myco__watchdog_set_hook(&state->watchdog, limit->guard.task,
         push_abort_message(L, 1) ? 1 : HOOK_INTERVAL_INSTRUCTIONS);

@@ -16,6 +16,7 @@
 #include <stdatomic.h>
 
 #include "base/log.h"
+#include "platform/optional_result.h"
 #include "platform/thread.h"
 
 #define MYCO__WATCHDOG_TICK_MS      100
@@ -55,7 +56,7 @@ void myco__watchdog_set_hook(struct myco__watchdog *watchdog, lua_State *L, int 
 
 /* Waits until the thread has left the call frames. Returns whether the hook is due. */
 bool myco__watchdog_wait(struct myco__watchdog *watchdog);
-static inline bool myco__watchdog_sync(struct myco__watchdog *watchdog)
+MYCO_OPTIONAL_RESULT static inline bool myco__watchdog_sync(struct myco__watchdog *watchdog)
 {
     return atomic_load_explicit(&watchdog->is_overdue, memory_order_relaxed) &&
            myco__watchdog_wait(watchdog);

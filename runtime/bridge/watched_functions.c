@@ -102,7 +102,8 @@ static int call_wrapped_coroutine(lua_State *L)
     int result_count = watched_resume(L);
     if (lua_toboolean(L, -result_count)) return result_count - 1;
     int status = lua_status(coroutine);
-    if (status != LUA_OK && status != LUA_YIELD) watched_close(L); /* It pushes the final error. */
+    if (status != LUA_OK && status != LUA_YIELD)
+        (void)watched_close(L); /* It pushes the final error. */
     if (status == LUA_ERRMEM) {
         lua_settop(L, 3); /* The coroutine, `false` and the original error */
     } else if (lua_type(L, -1) == LUA_TSTRING) {
@@ -136,7 +137,8 @@ static int finalize_sentinel(lua_State *L)
     lua_pushvalue(L, 3);
     lua_xmove(L, coroutine, 2);
     bool was_aborting = state->limit.entry.abort_reason != NULL;
-    myco__state_call(state, coroutine, 1, 0, NULL);
+    /* A Lua error is logged, and no caller waits for it. */
+    (void)myco__state_call(state, coroutine, 1, 0, NULL);
     if (!was_aborting && state->limit.entry.abort_reason) myco__time_limit_excuse(state);
     return 0;
 }

@@ -26,6 +26,10 @@ describe("a configuration file", function()
     ]])
   end)
 
+  it("keeps all digits of a number that is a float", function()
+    assert.same({ 0, "" }, { check "return { memory = 2^30, septa = { s = { entries = 1e6 } } }" })
+  end)
+
   it("is refused with file and reason", function()
     local cases = {
       ["config.lua:2: unexpected symbol"] = "return {\n]", ["returns a number, not a table"] = "return 7",

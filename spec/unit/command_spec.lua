@@ -50,6 +50,22 @@ describe("a command line", function()
     end
   end)
 
+  it("is refused with the flag's name and range if an integer does not fit", function()
+    local SIGNED <const> = { by = true, initial = true, priority = true }
+    for _, definition in ipairs(command.all()) do
+      local args <const> = {}
+      for _, argument in ipairs(definition.args) do args[argument[1]] = argument.rest and {} or "1" end
+      for name, flag in pairs(definition.flags or {}) do
+        for _, value in ipairs(flag.integer and { "9223372036854775808", not SIGNED[name] and "-2" or nil } or {}) do
+          local checked <const>, message <const> = command.check(definition, args, { [name] = value })
+          assert.is_nil(checked, ("%s --%s %s"):format(definition.name, name, value))
+          assert.matches("--" .. name, message, 1, true)
+          assert.matches("from %-?%d+ to %d+", message)
+        end
+      end
+    end
+  end)
+
   it("is explained in lines that a terminal of 80 columns shows whole", function()
     local said = { overview.overview() }
     for _, definition in ipairs(command.all()) do said[#said + 1] = help.format_command_help(definition) end

@@ -207,7 +207,7 @@ function M.lock(context, request)
   end
   local lost
   local held <close>, message, code = context.node.nodosum:semaphore(
-    request.name, math.tointeger(request.permits) or 1, { on_lost = function() if lost then lost() end end })
+    request.name, request.permits or 1, { on_lost = function() if lost then lost() end end })
   if not held then return nil, message, code end
   context.tell({ duty = { name = request.name, held = true, epoch = held.epoch, leader = context.node.name } })
   task.await(function(callback)

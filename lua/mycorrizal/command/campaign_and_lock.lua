@@ -171,7 +171,10 @@ command and fails.]],
     args = { { "name", names = "elections" } }, missing = "leadership was not gained within --timeout",
     flags = {
       json = { false, "Print one JSON object per line." },
-      priority = { "N", "Priority of this candidate. Higher priorities are preferred. (default: 0)", integer = true },
+      priority = {
+        "N", "Priority of this candidate. Higher priorities are preferred. (default: 0)",
+        integer = true, min = -0x80000000, max = 0x7fffffff,
+      },
       ["for"] = { "TIME", "Resign after leading for this duration.", duration = true },
       timeout = { "TIME", "Give up if leadership is not gained within this duration.", duration = true },
       exec = { "CMD", "Run this shell command while holding the leadership." },
@@ -193,7 +196,7 @@ the lock is lost, pulse terminates the command and fails.]],
       json = { false, "Print one JSON object per line." },
       permits = {
         "N", "Number of clients that can hold the lock at the same time. More than 1 makes it a semaphore. (default: "
-          .. "1)", integer = true,
+          .. "1)", integer = true, min = 1, max = 1024,
       },
       ["for"] = { "TIME", "Release the lock after this duration.", duration = true },
       timeout = { "TIME", "Give up if the lock is not acquired within this duration.", duration = true },

@@ -5,6 +5,8 @@
 ---@field [1] string|false placeholder of its value
 ---@field [2] string doc
 ---@field integer boolean?
+---@field min integer? The smallest value of an integer flag. (default: 0)
+---@field max integer? The largest value of an integer flag. (default: math.maxinteger)
 ---@field duration boolean?
 ---@field fence boolean? NAME:EPOCH
 ---@field file string? the argument whose place the file's content takes
@@ -142,8 +144,13 @@ local function check_flag(definition, name, value)
   local flag = definition.flags and definition.flags[name]
   if not flag then return nil, ("unknown option --%s"):format(name) end
   if not flag[1] then return value == true, ("--%s takes no value"):format(name) end
-  if flag.integer and not math.tointeger(tonumber(value)) then
-    return nil, ("--%s %s: not an integer"):format(name, tostring(value))
+  if flag.integer then
+    local number <const> = math.tointeger(tonumber(value))
+    local min <const>, max <const> = flag.min or 0, flag.max or math.maxinteger
+    if not number then return nil, ("--%s %s: not an integer from %d to %d"):format(name, tostring(value), min, max) end
+    if number < min or number > max then
+      return nil, ("--%s must be from %d to %d, but is %d"):format(name, min, max, number)
+    end
   end
   if flag.duration then
     local ms, message = text.parse_duration(tonumber(value) or value)

@@ -81,8 +81,10 @@ return {
     args = { { "septum" }, { "key" } },
     flags = {
       json = JSON, fence = FENCE, ttl = TTL,
-      by = { "N", "Integer to add. Use --by=-1 to decrement. (default: 1)", integer = true },
-      initial = { "N", "Starting value if the key does not exist. (default: 0)", integer = true },
+      by = { "N", "Integer to add. Use --by=-1 to decrement. (default: 1)", integer = true, min = math.mininteger },
+      initial = {
+        "N", "Starting value if the key does not exist. (default: 0)", integer = true, min = math.mininteger,
+      },
     },
     run = on_septum(incr),
   },

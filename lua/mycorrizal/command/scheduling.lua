@@ -98,6 +98,7 @@ end
 -- ── Jobs ──
 
 local COUNT_MAX <const>, TIMEOUT_MS_MAX <const> = 0x7fffffff, 46 * 24 * 3600 * 1000
+local function integer_flag(help, min) return { "N", help, integer = true, min = min, max = COUNT_MAX } end
 local LIMIT_BY_FLAG <const> =
   { concurrency = "concurrency", rate = "rate", ["key-concurrency"] = "key_concurrency", ["key-rate"] = "key_rate" }
 
@@ -124,9 +125,6 @@ local function limit_queue(context, args, flags)
   end
   for flag, name in pairs(LIMIT_BY_FLAG) do
     local limit <const> = flags[flag]
-    if limit and (limit < 0 or limit > COUNT_MAX) then
-      return nil, ("--%s must be from 0 (no limit) to %d"):format(flag, COUNT_MAX), "EINVAL"
-    end
     limits[name], is_given = limit or current[name], is_given or limit ~= nil
   end
   if not is_given then return nil, "specify --concurrency, --rate, --key-concurrency or --key-rate", "EINVAL" end
@@ -163,12 +161,6 @@ local function jobs(context, args, flags)
 end
 
 local function push(context, args, flags)
-  for _, name in ipairs { "priority", "retries" } do
-    local value <const> = flags[name] or 0
-    if value > COUNT_MAX or value < -COUNT_MAX - 1 then
-      return nil, ("--%s %d is out of range: use a 32-bit integer"):format(name, value), "EINVAL"
-    end
-  end
   if flags.timeout and text.duration_ms(flags.timeout) > TIMEOUT_MS_MAX then
     return nil, "--timeout must be at most 46d", "EINVAL"
   end
@@ -288,12 +280,12 @@ return {
     args = { { "queue" }, { "data", "Data of the job." } },
     flags = {
       json = JSON, fence = FENCE,
-      priority = { "N", "Priority of the job. Higher priorities run first. (default: 0)", integer = true },
+      priority = integer_flag("Priority of the job. Higher priorities run first. (default: 0)", -COUNT_MAX - 1),
       delay = { "TIME", "Do not run the job until this duration has passed.", duration = true },
       unique = { "ID", "ID of the job. The job is not added if one with this ID exists." },
       successor = { false, "If the job with the ID of --unique has started, add this job after it has finished." },
       key = KEY,
-      retries = { "N", "Number of retries after the first attempt. (default: 5)", integer = true },
+      retries = integer_flag("Number of retries after the first attempt. (default: 5)", -1),
       timeout = {
         "TIME",
         "Fail an attempt if its worker sends no progress report for this duration. (default: 60s)", duration = true,
@@ -330,11 +322,11 @@ return {
     name = "jobs limit", summary = "Changes the limits of a queue, which apply to all its workers together.",
     doc = "A limit that you omit keeps its value, and 0 removes a limit.", args = { { "queue" } },
     flags = {
-      json = JSON, concurrency = { "N", "Maximum number of jobs that run at once.", integer = true },
-      rate = { "N", "Maximum number of jobs that start per second.", integer = true },
+      json = JSON, concurrency = integer_flag("Maximum number of jobs that run at once."),
+      rate = integer_flag("Maximum number of jobs that start per second."),
       ["key-concurrency"] =
-        { "N", "Maximum number of jobs of one key that run at once. With 1, they run in push order.", integer = true },
-      ["key-rate"] = { "N", "Maximum number of jobs of one key that start per second.", integer = true },
+        integer_flag("Maximum number of jobs of one key that run at once. With 1, they run in push order."),
+      ["key-rate"] = integer_flag("Maximum number of jobs of one key that start per second."),
     },
     run = limit_queue,
   },

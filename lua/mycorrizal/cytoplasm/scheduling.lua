@@ -62,7 +62,7 @@ function M.when(fields, options)
   if not options then return fields end
   fields.shown, fields.epoch = fence.of(options)
   if options.delay and options.at then error("specify either delay or at, not both", 3) end
-  if options.delay then fields.delay_ms = text.duration_ms(options.delay) end
+  if options.delay then fields.delay_ms = text.duration_ms(options.delay, "delay") end
   if options.at then fields.at_ms = text.unix_time_ms(options.at, DUE_MILLISECONDS_MIN) end
   return fields
 end

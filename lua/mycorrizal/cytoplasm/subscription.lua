@@ -179,7 +179,7 @@ function M.new(node, subject, handler, options, wrap)
       :format(options.slow), 3)
   end
   local feed <const>, message <const>, code <const> = open_feed(
-    node, subject, options.queue, slow or 0, options.waiting and text.size_bytes(options.waiting) or 0, wrap)
+    node, subject, options.queue, slow or 0, options.waiting and text.size_bytes(options.waiting, "waiting") or 0, wrap)
   if not feed then return nil, message, code end
   return M.attach(feed, handler, options.on_gap)
 end

@@ -81,7 +81,7 @@ function M.advertise(node, name, options)
   options = options or {}
   check_offer(options)
   lists.check("tags", options.tags)
-  text.duration_ms(options.every or CHECK_EVERY)
+  text.duration_ms(options.every or CHECK_EVERY, "every")
   local held, message, code = core.advertise(
     node.handle, name, address_of(node, options), options.version, table.concat(options.tags or {}, ","))
   if not held then return nil, message, code end

@@ -83,7 +83,7 @@ end
 ---@param reason string Why the attempt failed.
 ---@param retry (number|string|false)? The delay before the next attempt, or false to fail the job permanently.
 function Job:fail(reason, retry)
-  local delay_ms <const> = retry and text.duration_ms(retry) or nil
+  local delay_ms <const> = retry and text.duration_ms(retry, "retry") or nil
   self.ended = true
   return update_job(self, "fail", { text = tostring(reason):sub(1, 255), final = retry == false, delay_ms = delay_ms })
 end
@@ -94,7 +94,7 @@ end
 ---@param delay number|string The time from the end of the handler until the job can start again.
 ---@return true
 function Job:postpone(delay)
-  local delay_ms <const> = text.duration_ms(delay)
+  local delay_ms <const> = text.duration_ms(delay, "delay")
   if delay_ms > POSTPONE_MS_MAX then error("job:postpone: the delay must be at most ten years", 2) end
   if self.ended or self.task.status ~= "running" then error("job:postpone: the attempt has already ended", 2) end
   self.postpone_ms = delay_ms
@@ -263,8 +263,8 @@ Worker.__close = Worker.stop
 function M.start(node, registry, queue, options, handler)
   local worker = setmetatable({
     node = node, queue = queue, handler = handler, idle = {}, announcements = 0, stopped = false,
-    limit_ms = options.limit and text.duration_ms(options.limit), running = {}, on_idle = {},
-    drain_ms = options.drain and text.duration_ms(options.drain) or DEFAULT_DRAIN_TIMEOUT_MS,
+    limit_ms = options.limit and text.duration_ms(options.limit, "limit"), running = {}, on_idle = {},
+    drain_ms = options.drain and text.duration_ms(options.drain, "drain") or DEFAULT_DRAIN_TIMEOUT_MS,
   }, Worker)
   local message, code
   worker.subscription, message, code = node.cytoplasm:subscribe("_jobs." .. queue, function(msg)

@@ -98,13 +98,13 @@ end
 ---@param ttl number|string|false|nil
 ---@return boolean
 function M.is_for_ever(ttl)
-  return ttl == false or ttl ~= nil and text.duration_ms(ttl) == 0
+  return ttl == false or ttl ~= nil and text.duration_ms(ttl, "ttl") == 0
 end
 
 --- A time to live as the primary takes it.
 function M.ttl_ms(ttl)
   if ttl == nil then return nil end
-  return M.is_for_ever(ttl) and -1 or math.ceil(text.duration_ms(ttl))
+  return M.is_for_ever(ttl) and -1 or math.ceil(text.duration_ms(ttl, "ttl"))
 end
 
 --- { kind, key, value, … } as core.change() takes it.

@@ -10,8 +10,8 @@ function M.of(options)
   local assignments = {}
   for name, option_value in pairs(options) do
     if type(option_value) == "table" then error(("the septum option %s must not be a table"):format(name), 4) end
-    assignments[#assignments + 1] = ("%s=%s"):format(
-      name, math.type(option_value) == "float" and ("%g"):format(option_value) or tostring(option_value))
+    local integer <const> = math.type(option_value) and math.tointeger(option_value) -- 2^30 is a float.
+    assignments[#assignments + 1] = ("%s=%s"):format(name, integer or option_value)
   end
   table.sort(assignments)
   return table.concat(assignments, " ")

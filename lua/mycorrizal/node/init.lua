@@ -82,7 +82,7 @@ end
 ---@return string? message
 ---@return string? code
 function Node:ready(timeout)
-  local left_ms = text.duration_ms(timeout or 30)
+  local left_ms = text.duration_ms(timeout or 30, "timeout")
   while not core.ready(self.handle) do
     local failure <const> = self:failure()
     if failure then return nil, failure.message, failure.code end

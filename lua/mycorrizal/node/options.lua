@@ -136,9 +136,8 @@ local function unknown(name)
   return ("unknown node option '%s'%s"):format(tostring(name), meant and (": did you mean %s?"):format(meant) or "")
 end
 
-local function milliseconds(value)
-  return value and math.ceil(text.duration_ms(value))
-end
+local DURATIONS <const> = { "timeout", "lease", "shutdown_upload", "lua_time", "script_time", "store_lease" }
+local SIZES <const> = { "value_size_max", "disk_reserve", "memory", "script_memory" }
 
 --- The table that mycorrizal.core.open takes. Raises for what is not an option.
 ---@param given myco.options
@@ -151,19 +150,11 @@ function M.for_open(given)
   for _, name in ipairs(PLAIN) do out[name] = given[name] end
   out.join = join_text(given.join)
   out.labels = labels(given.labels)
-  out.timeout_ms = milliseconds(given.timeout)
-  out.lease_ms = milliseconds(given.lease)
-  out.value_size_max = given.value_size_max and text.size_bytes(given.value_size_max)
-  out.disk_reserve = given.disk_reserve and text.size_bytes(given.disk_reserve)
-  out.memory_max = given.memory and text.size_bytes(given.memory)
-  out.shutdown_upload_ms = milliseconds(given.shutdown_upload)
-  out.lua_ms = milliseconds(given.lua_time)
-  out.script_ms = milliseconds(given.script_time)
-  out.script_size_max = given.script_memory and text.size_bytes(given.script_memory)
+  for _, name in ipairs(DURATIONS) do out[name] = given[name] and math.ceil(text.duration_ms(given[name], name)) end
+  for _, name in ipairs(SIZES) do out[name] = given[name] and text.size_bytes(given[name], name) end
   out.client = given.client and 1 or nil
   out.no_lua = given.no_lua and 1 or nil
   out.diskless = given.diskless and 1 or nil
-  out.store_lease_ms = milliseconds(given.store_lease)
   out.no_nap = given.no_nap and 1 or nil
   out.no_rejoin = given.no_rejoin and 1 or nil
   out.thread = given.thread and 1 or nil

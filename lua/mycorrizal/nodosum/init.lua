@@ -250,7 +250,8 @@ end
 ---@return string? code
 function Nodosum:set_lease(lease, options)
   check_set_lease(options)
-  return task.await(core.set_lease, self.node.handle, text.duration_ms(lease), text.optional_ms(options, "timeout"))
+  return task.await(core.set_lease, self.node.handle, text.duration_ms(lease, "lease"),
+    text.optional_ms(options, "timeout"))
 end
 
 --- Permanently removes a member, given by name or ID. Unless you set the option `force`, the member must be down and

@@ -114,7 +114,7 @@ function M.lock(node, name, permits, options)
   end
   check(options)
   local wait = options and options.wait
-  local try = wait ~= nil and text.duration_ms(wait) == 0
+  local try = wait ~= nil and text.duration_ms(wait, "wait") == 0
   local wait_ms = try and 0 or text.optional_ms(options, "wait")
   local lock = setmetatable({ node = node, name = name, held = false, epoch = 0 }, Lock)
   lock.on_lost = options and options.on_lost

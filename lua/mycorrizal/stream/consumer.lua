@@ -74,9 +74,9 @@ function M.parse_start_position(node, options)
   local from = options.from
   if options.at then return "time", text.unix_time_ms(options.at) end
   if options.since then
-    return "time", math.floor(node:now()) * 1000 - math.tointeger(text.duration_ms(options.since))
+    return "time", math.max(0, math.floor(node:now()) * 1000 - math.floor(text.duration_ms(options.since, "since")))
   end
-  if math.type(from) == "integer" then return "offset", from end
+  if type(from) == "number" then return "offset", from end
   return from or "start", 0
 end
 
@@ -105,7 +105,7 @@ end
 ---@param after number|string? Delay before redelivery. (default: the group's backoff)
 ---@param reason string? Why the processing failed.
 function Delivery:nack(after, reason)
-  send_ack_status(self, "nack", after and math.tointeger(text.duration_ms(after)), reason)
+  send_ack_status(self, "nack", after and text.duration_ms(after, "after"), reason)
   self.settled, self.failure = true, reason or ""
 end
 
@@ -180,22 +180,19 @@ end
 ---@private
 function Consumer:is_busy() return self.working > 0 end
 
-local DURATIONS <const> = { ack = "ack_ms", backoff = "backoff_ms", backoff_max = "backoff_ms_max", idle = "idle_ms" }
+local DURATIONS <const> = { "ack", "backoff", "backoff_max", "idle" }
 local PASS_THROUGH_OPTIONS <const> = {
-  "latest_at", "owner", "dead_letters", "order", "in_flight", "pending", "parallel",
+  "latest_at", "owner", "dead_letters", "order", "in_flight", "pending", "parallel", "relayed",
 }
 
 local function group_options(node, options)
-  local group_config = { attempts = options.retries and options.retries + 1 }
+  local group_config = { filter = M.join_filters(options.filter), ack_steps = {} }
+  if options.retries ~= math.maxinteger then group_config.retries = options.retries or nil end
   group_config.from, group_config.at = M.parse_start_position(node, options)
-  for name, field in pairs(DURATIONS) do
-    group_config[field] = options[name] and math.tointeger(text.duration_ms(options[name]))
-  end
+  for _, name in ipairs(DURATIONS) do group_config[name] = options[name] and text.duration_ms(options[name], name) end
   for _, name in ipairs(PASS_THROUGH_OPTIONS) do group_config[name] = options[name] end
-  group_config.filter, group_config.relayed, group_config.ack_steps_ms = M.join_filters(options.filter),
-    options.relayed and 1 or 0, ""
-  for _, ack_timeout in ipairs(list_argument.check("ack_steps", options.ack_steps or {})) do
-    group_config.ack_steps_ms = group_config.ack_steps_ms .. string.pack("I", text.duration_ms(ack_timeout))
+  for i, ack_timeout in ipairs(list_argument.check("ack_steps", options.ack_steps or {})) do
+    group_config.ack_steps[i] = text.duration_ms(ack_timeout, "ack_steps")
   end
   return group_config
 end
@@ -210,16 +207,17 @@ end
 ---@return string? code
 function M.open(stream, name, options, handler)
   check_consume_options(options)
+  local group_config <const> = group_options(stream.node, options)
   local consumer = setmetatable({
     node = stream.node, name = name, stream = stream, handler = handler, queue = {}, first = 1, last = 0, working = 0,
-    parallel = options.parallel or 1, ack_ms = options.ack and text.duration_ms(options.ack) or DEFAULT_ACK_TIMEOUT_MS,
+    parallel = options.parallel or 1, ack_ms = group_config.ack or DEFAULT_ACK_TIMEOUT_MS,
   }, Consumer)
   session_resources.track(consumer)
   local handle
   local is_ready, message, code = task.await(function(callback)
     local consume_error, consume_code
     handle, consume_error, consume_code = core.consume(stream.node.handle, stream.handle, name,
-      group_options(stream.node, options), handler and function(msg)
+      group_config, handler and function(msg)
         msg.consumer, msg.received_ms = consumer, loop.now_ms()
         consumer.last = consumer.last + 1
         consumer.queue[consumer.last] = M.to_delivery(msg)

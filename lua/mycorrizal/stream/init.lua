@@ -238,7 +238,7 @@ function Stream:ack(group, offset, verdict, options)
   options = options or {}
   check_ack(options)
   verdict = compat.RENAMED["verdicts of stream:ack()"][verdict] or verdict
-  local after_ms = options.after and math.tointeger(text.duration_ms(options.after))
+  local after_ms = options.after and text.duration_ms(options.after, "after")
   return task.await(core.stream_ack, self.handle, group, options.partition or 0, offset, verdict, after_ms, 0)
 end
 

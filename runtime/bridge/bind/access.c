@@ -40,7 +40,7 @@ static int access_change(lua_State *L)
         .name = myco__check_text(L, 2),
         .document = myco__check_slice(L, 3),
         .secret = myco__check_slice(L, 4),
-        .version = (uint64_t)luaL_checkinteger(L, 5)};
+        .version = myco__check_u64(L, 5, "version")};
     MYCO_LUA_RETURN_ASYNC(L, 6, myco__on_version_result, myco_access_update_async, node, &change);
 }
 

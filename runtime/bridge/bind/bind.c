@@ -17,13 +17,31 @@
 #include "stream/subjects.h"
 
 #define CANDIDATE_NAMES_MAX 255
+#define WAIT_MS_MAX         1000000000
 
-unsigned myco__optional_ms(lua_State *L, int index)
+unsigned myco__optional_ms(lua_State *L, int index, const char *name)
 {
-    lua_Number ms = luaL_optnumber(L, index, 0);
-    luaL_argcheck(L, ms >= 0 && ms <= 1e9, index,
-        "the duration must be from 0 to 1,000,000,000 milliseconds");
-    return ms > 0 && ms < 1 ? 1 : (unsigned)ms; /* Round up, because 0 would select the default. */
+    return (unsigned)myco__opt_duration(L, index, name, WAIT_MS_MAX);
+}
+
+uint64_t myco__duration_field(
+    lua_State *L, int table, const char *key, const char *name, lua_Integer max_ms)
+{
+    lua_getfield(L, table, key);
+    uint64_t ms = myco__opt_duration(L, -1, name, max_ms);
+    lua_pop(L, 1);
+    return ms;
+}
+
+uint64_t myco__optional_ttl(lua_State *L, int index)
+{
+    return (uint64_t)myco__opt_integer(L, index, "ttl", -1, INT64_MAX, 0);
+}
+
+uint32_t myco__optional_limit(lua_State *L, int index, const char *name, uint32_t fallback)
+{
+    if (lua_tointeger(L, index) == LUA_MAXINTEGER) return UINT32_MAX;
+    return myco__opt_u32(L, index, name, fallback);
 }
 
 int myco__push_start_status(lua_State *L, int status, struct myco__callback *callback)
@@ -148,16 +166,6 @@ struct myco_slice myco__slice_field(lua_State *L, int index, const char *name)
         luaL_error(L, "%s must be a string", name);
     lua_pop(L, 1);
     return slice;
-}
-
-lua_Integer myco__integer_field(lua_State *L, int index, const char *name)
-{
-    int is_integer = 1;
-    lua_getfield(L, index, name);
-    lua_Integer number = lua_isnil(L, -1) ? 0 : lua_tointegerx(L, -1, &is_integer);
-    if (!is_integer) luaL_error(L, "%s must be an integer", name);
-    lua_pop(L, 1);
-    return number;
 }
 
 bool myco__boolean_field(lua_State *L, int index, const char *name)
@@ -372,7 +380,8 @@ static int trim_library_memory(lua_State *L)
 /* next_data(fd, offset): skips any hole of a sparse file. Returns the data's offset, or nil. */
 static int seek_next_data(lua_State *L)
 {
-    int64_t found = myco_os_file_next_data((int)luaL_checkinteger(L, 1), luaL_checkinteger(L, 2));
+    int64_t found =
+        myco_os_file_next_data(myco__check_int(L, 1, "fd"), myco__check_i64(L, 2, "offset"));
     if (found < 0) return 0;
     lua_pushinteger(L, found);
     return 1;
@@ -382,7 +391,7 @@ static int seek_next_data(lua_State *L)
 static int truncate_file(lua_State *L)
 {
     struct myco_err err;
-    int rc = myco_os_file_truncate((int)luaL_checkinteger(L, 1), (uint64_t)luaL_checkinteger(L, 2));
+    int rc = myco_os_file_truncate(myco__check_int(L, 1, "fd"), myco__check_u64(L, 2, "size"));
     return myco__push_status(L, rc ? myco_err_sys(&err, -rc, "cannot truncate the file") : 0, &err);
 }
 

@@ -91,7 +91,6 @@ int myco__error_code(const char *name, int fallback);
 void *myco__new_userdata(lua_State *L, size_t size, const char *type, lua_CFunction gc);
 /* These read an optional field of the table at `index`. A string is borrowed from the table. */
 struct myco_slice myco__slice_field(lua_State *L, int index, const char *name);
-lua_Integer myco__integer_field(lua_State *L, int index, const char *name);
 bool myco__boolean_field(lua_State *L, int index, const char *name);
 /* Pushes a userdata with an empty value, which its finalizer releases even after a Lua error. */
 struct myco_value *myco__new_value(lua_State *L);
@@ -108,7 +107,16 @@ void myco__check_headers(lua_State *L, int index, struct myco__header_list *head
 /* Pushes a list of {kind =, key =, value =, version =, time_ms =}. */
 void myco__push_changes(lua_State *L, const struct myco_change_event *events, size_t count);
 void myco__push_headers(lua_State *L, const struct myco_msg *msg);
-unsigned myco__optional_ms(lua_State *L, int index); /* Returns 0 for nil */
+/* Reads a timeout or another waiting time in milliseconds. Returns 0 for nil. */
+unsigned myco__optional_ms(lua_State *L, int index, const char *name);
+/* Like myco__opt_duration(), for the field `key`, which holds the programmer's option `name`. */
+uint64_t myco__duration_field(
+    lua_State *L, int table, const char *key, const char *name, lua_Integer max_ms);
+#define MYCO_LUA_TIME_MS_MAX 1000000000000000 /* The limit for a job's or message's delay or time */
+/* Reads a TTL in milliseconds, which is 0 for nil, and MYCO_TTL_NEVER for -1. */
+uint64_t myco__optional_ttl(lua_State *L, int index);
+/* Like myco__opt_u32(), for an upper limit, where math.maxinteger means the largest one. */
+uint32_t myco__optional_limit(lua_State *L, int index, const char *name, uint32_t fallback);
 /* Returns the Lua results of starting an asynchronous operation. Pushes true if `status` is 0, in
  * which case the callback will run. Otherwise releases the callback and pushes the error. */
 int myco__push_start_status(lua_State *L, int status, struct myco__callback *callback);

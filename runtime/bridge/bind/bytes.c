@@ -151,7 +151,7 @@ static size_t kept_size(enum kept_sequences kept, const uint8_t *at, const uint8
 static int escape(lua_State *L)
 {
     const struct replacement *table = lua_touserdata(L, lua_upvalueindex(1));
-    enum kept_sequences kept = (enum kept_sequences)lua_tointeger(L, lua_upvalueindex(2));
+    enum kept_sequences kept = (enum kept_sequences)myco__check_int(L, lua_upvalueindex(2), "kept");
     size_t size, plain_size = 0;
     const uint8_t *text = check_bytes(L, 1, &size), *end = text + size;
     lua_settop(L, 1);

@@ -5,7 +5,7 @@
 /* Reads the policy version that must be active: 0 means the built-in policy, and nil means any. */
 static uint64_t opt_expected_version(lua_State *L, int index)
 {
-    lua_Integer version = luaL_optinteger(L, index, -1);
+    lua_Integer version = myco__opt_integer(L, index, "if_version", 0, INT64_MAX, -1);
     return version > 0 ? (uint64_t)version : version == 0 ? MYCO_POLICY_BUILT_IN : 0;
 }
 
@@ -21,7 +21,7 @@ static int admin_policy_apply(lua_State *L)
         .reason = myco__optional_message(L, 6, ""),
         .if_version = opt_expected_version(L, 7),
         .combine = lua_toboolean(L, 8) != 0};
-    unsigned timeout_ms = myco__optional_ms(L, 9);
+    unsigned timeout_ms = myco__optional_ms(L, 9, "timeout");
     MYCO_LUA_RETURN_ASYNC(L, 10, myco__on_version_result, myco_policy_apply_with_async, node, kind,
         name, source, &options, timeout_ms);
 }
@@ -35,13 +35,11 @@ static int admin_policy_rollback(lua_State *L)
     struct myco_policy_options options = {.size = sizeof options,
         .author = myco__check_text(L, 3),
         .reason = myco__optional_message(L, 4, "")};
-    lua_Integer target = luaL_checkinteger(L, 5), failed = luaL_checkinteger(L, 6);
-    luaL_argcheck(L, target >= -1, 5, "the policy version number is out of range");
-    luaL_argcheck(L, failed >= 0, 6, "the policy version number is out of range");
+    lua_Integer target = myco__check_integer(L, 5, "to", -1, INT64_MAX);
     options.version = target > 0 ? (uint64_t)target : target == 0 ? MYCO_POLICY_BUILT_IN : 0;
-    options.failed = (uint64_t)failed;
+    options.failed = myco__check_u64(L, 6, "failed");
     options.if_version = opt_expected_version(L, 7);
-    unsigned timeout_ms = myco__optional_ms(L, 8);
+    unsigned timeout_ms = myco__optional_ms(L, 8, "timeout");
     MYCO_LUA_RETURN_ASYNC(L, 9, myco__on_version_result, myco_policy_rollback_with_async, node,
         kind, &options, timeout_ms);
 }
@@ -50,7 +48,7 @@ static int admin_policy_rollback(lua_State *L)
 static int admin_await_cluster_state(lua_State *L)
 {
     struct myco *node = myco__check_node(L, 1);
-    unsigned timeout_ms = myco__optional_ms(L, 2);
+    unsigned timeout_ms = myco__optional_ms(L, 2, "timeout");
     MYCO_LUA_RETURN_ASYNC(L, 3, myco__on_done_result, myco_sync_async, node, timeout_ms);
 }
 
@@ -58,7 +56,8 @@ static int admin_await_cluster_state(lua_State *L)
 static int admin_set_lease(lua_State *L)
 {
     struct myco *node = myco__check_node(L, 1);
-    unsigned lease_ms = myco__optional_ms(L, 2), timeout_ms = myco__optional_ms(L, 3);
+    unsigned lease_ms = myco__optional_ms(L, 2, "lease"),
+             timeout_ms = myco__optional_ms(L, 3, "timeout");
     MYCO_LUA_RETURN_ASYNC(
         L, 4, myco__on_version_result, myco_set_lease_async, node, lease_ms, timeout_ms);
 }
@@ -68,7 +67,7 @@ static int admin_activate_features(lua_State *L)
 {
     struct myco *node = myco__check_node(L, 1);
     unsigned flags = lua_toboolean(L, 2) ? MYCO_ACTIVATE_FORCE : 0;
-    unsigned timeout_ms = myco__optional_ms(L, 3);
+    unsigned timeout_ms = myco__optional_ms(L, 3, "timeout");
     MYCO_LUA_RETURN_ASYNC(
         L, 4, myco__on_done_result, myco_activate_features_async, node, flags, timeout_ms);
 }
@@ -79,7 +78,7 @@ static int admin_remove_member(lua_State *L)
     struct myco *node = myco__check_node(L, 1);
     const char *member = myco__check_text(L, 2);
     unsigned flags = lua_toboolean(L, 3) ? MYCO_REMOVE_FORCE : 0;
-    unsigned timeout_ms = myco__optional_ms(L, 4);
+    unsigned timeout_ms = myco__optional_ms(L, 4, "timeout");
     MYCO_LUA_RETURN_ASYNC(
         L, 5, myco__on_done_result, myco_remove_member_async, node, member, flags, timeout_ms);
 }
@@ -105,7 +104,7 @@ static int admin_drain(lua_State *L)
     struct myco *node = myco__check_node(L, 1);
     const char *member = myco__check_text(L, 2);
     unsigned flags = lua_toboolean(L, 3) ? MYCO_DRAIN_UNDO : 0;
-    unsigned timeout_ms = myco__optional_ms(L, 4);
+    unsigned timeout_ms = myco__optional_ms(L, 4, "timeout");
     MYCO_LUA_RETURN_ASYNC(L, 5, on_member_id, myco_drain_async, node, member, flags, timeout_ms);
 }
 
@@ -127,16 +126,16 @@ static int admin_accept_loss(lua_State *L)
     struct myco *node = myco__check_node(L, 1);
     const char *septum = myco__check_text(L, 2), *reason = myco__optional_message(L, 5, "");
     uint32_t shard_indexes[MYCO_ACCEPT_LOSS_SHARDS_MAX];
-    unsigned flags = (unsigned)luaL_checkinteger(L, 4), timeout_ms = myco__optional_ms(L, 6);
+    unsigned flags = myco__check_u32(L, 4, "flags"),
+             timeout_ms = myco__optional_ms(L, 6, "timeout");
     bool is_all_shards = lua_isnoneornil(L, 3);
     lua_Integer count = is_all_shards ? 0 : luaL_len(L, 3);
     luaL_argcheck(L, count <= MYCO_ACCEPT_LOSS_SHARDS_MAX, 3,
         "too many hyphae (shards) in one call: split the list into several calls");
     for (lua_Integer i = 0; i < count; i++) {
         lua_geti(L, 3, i + 1);
-        lua_Integer index = luaL_checkinteger(L, -1);
-        luaL_argcheck(L, index >= 0 && index < MYCO_SHARDS_MAX, 3, "no such hypha");
-        shard_indexes[i] = (uint32_t)index;
+        shard_indexes[i] =
+            (uint32_t)myco__check_integer(L, -1, "a hypha (shard) number", 0, MYCO_SHARDS_MAX - 1);
         lua_pop(L, 1);
     }
     struct myco__callback *callback = myco__callback_new(L, 7);
@@ -149,7 +148,7 @@ static int admin_accept_loss(lua_State *L)
 static int admin_store_claim(lua_State *L)
 {
     struct myco *node = myco__check_node(L, 1);
-    unsigned timeout_ms = myco__optional_ms(L, 2);
+    unsigned timeout_ms = myco__optional_ms(L, 2, "timeout");
     MYCO_LUA_RETURN_ASYNC(L, 3, myco__on_done_result, myco_store_claim_async, node, timeout_ms);
 }
 
@@ -157,7 +156,7 @@ static int admin_store_claim(lua_State *L)
 static int admin_detach_object_store(lua_State *L)
 {
     struct myco *node = myco__check_node(L, 1);
-    unsigned timeout_ms = myco__optional_ms(L, 2);
+    unsigned timeout_ms = myco__optional_ms(L, 2, "timeout");
     MYCO_LUA_RETURN_ASYNC(L, 3, myco__on_done_result, myco_store_release_async, node, timeout_ms);
 }
 
@@ -167,7 +166,8 @@ static int admin_restore_septum(lua_State *L)
     struct myco *node = myco__check_node(L, 1);
     const char *manifest = myco__check_text(L, 2), *septum = myco__check_text(L, 3);
     const char *name = myco__opt_text(L, 4, NULL);
-    unsigned flags = (unsigned)luaL_checkinteger(L, 5), timeout_ms = myco__optional_ms(L, 6);
+    unsigned flags = myco__check_u32(L, 5, "flags"),
+             timeout_ms = myco__optional_ms(L, 6, "timeout");
     MYCO_LUA_RETURN_ASYNC(L, 7, myco__on_done_result, myco_restore_septum_async, node, manifest,
         septum, name, flags, timeout_ms);
 }
@@ -176,7 +176,8 @@ static int admin_restore_septum(lua_State *L)
 static int admin_backup(lua_State *L)
 {
     struct myco *node = myco__check_node(L, 1);
-    unsigned flags = (unsigned)luaL_checkinteger(L, 2), timeout_ms = myco__optional_ms(L, 3);
+    unsigned flags = myco__check_u32(L, 2, "flags"),
+             timeout_ms = myco__optional_ms(L, 3, "timeout");
     myco_result_cb cb = flags <= MYCO_BACKUP_FULL ? on_loss_report : myco__on_done_result;
     MYCO_LUA_RETURN_ASYNC(L, 4, cb, myco_backup_async, node, flags, timeout_ms);
 }
@@ -194,7 +195,8 @@ static int admin_trace(lua_State *L)
     struct myco *node = myco__check_node(L, 1);
     struct myco_slice key = {0};
     key.data = luaL_checklstring(L, 3, &key.size);
-    unsigned flags = (unsigned)luaL_checkinteger(L, 4), timeout_ms = myco__optional_ms(L, 5);
+    unsigned flags = myco__check_u32(L, 4, "flags"),
+             timeout_ms = myco__optional_ms(L, 5, "timeout");
     const char *septum = myco__opt_text(L, 2, NULL);
     MYCO_LUA_RETURN_ASYNC(
         L, 6, on_loss_report, myco_trace_async, node, septum, key, flags, timeout_ms);

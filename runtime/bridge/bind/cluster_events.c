@@ -36,7 +36,7 @@ static int watch_events(lua_State *L)
     struct myco_err err = {0};
     struct myco_event_watch *watch = NULL;
     struct myco *node = myco__check_node(L, 1);
-    lua_Integer from = luaL_checkinteger(L, 2);
+    lua_Integer from = myco__check_i64(L, 2, "from");
     struct myco__resource *resource =
         myco__resource_new(L, node, myco__callback_new(L, 3), unwatch_events);
     int rc = myco_watch_events(
@@ -119,7 +119,7 @@ static int report_module_event(lua_State *L)
 /* set_failing_modules(count): sets the gauge of this Lua state's node. */
 static int set_failing_modules(lua_State *L)
 {
-    MYCO_METRIC_SET(myco__state_of(L)->metrics, MODULES_FAILING, luaL_checkinteger(L, 1));
+    MYCO_METRIC_SET(myco__state_of(L)->metrics, MODULES_FAILING, myco__check_u32(L, 1, "count"));
     return 0;
 }
 

@@ -22,8 +22,8 @@ static struct myco_edit check_edit(lua_State *L, int index)
     struct myco_edit edit = {.element = {.key = myco__slice_field(L, index, "key"),
                                  .value = myco__slice_field(L, index, "value"),
                                  .score = number_field(L, index, "score")}};
-    edit.place = myco__integer_field(L, index, "place");
-    edit.count = (uint64_t)myco__integer_field(L, index, "count");
+    edit.place = myco__opt_integer_field(L, index, "place", INT64_MIN, INT64_MAX, 0);
+    edit.count = myco__u64_field(L, index, "count");
     struct myco_slice kind = myco__slice_field(L, index, "kind");
     for (int i = 0; edit_kind_names[i]; i++)
         if (kind.data && strcmp(edit_kind_names[i], kind.data) == 0)
@@ -61,8 +61,10 @@ static int encode_edits(lua_State *L)
 static int encode_query(lua_State *L)
 {
     luaL_checktype(L, 1, LUA_TTABLE);
-    struct myco_query query = {.from = myco__integer_field(L, 1, "from"),
-        .max = (uint64_t)myco__integer_field(L, 1, "max")};
+    struct myco_query query = {
+        .from = myco__opt_integer_field(L, 1, "from", INT64_MIN, INT64_MAX, 0)};
+    lua_getfield(L, 1, "max");
+    query.max = myco__opt_u64(L, -1, "limit", 0);
     query.low = number_field(L, 1, "low");
     query.high = number_field(L, 1, "high");
     query.scored = lua_getfield(L, 1, "high") != LUA_TNIL;
@@ -96,7 +98,7 @@ static int elements_gc(lua_State *L)
 static int decode_elements(lua_State *L)
 {
     struct myco_slice value = myco__check_slice(L, 1);
-    uint64_t total_element_count = (uint64_t)luaL_checkinteger(L, 2), before;
+    uint64_t total_element_count = myco__check_u64(L, 2, "count"), before;
     struct myco_elements *elements =
         myco__new_userdata(L, sizeof *elements, "mycorrizal.elements", elements_gc);
     int status = myco_elements_unpack(value, total_element_count, elements, &before);

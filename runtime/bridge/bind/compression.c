@@ -23,15 +23,12 @@ static int decompressor_next(lua_State *L)
 {
     struct myco_decompressor **decompressor = luaL_checkudata(L, 1, MYCO_LUA_DECOMPRESSOR);
     struct myco_slice input = myco__check_slice(L, 2);
-    lua_Integer from = luaL_checkinteger(L, 3), size = luaL_checkinteger(L, 4);
+    lua_Integer from = myco__check_integer(L, 3, "from", 1, (lua_Integer)input.size + 1);
+    lua_Integer size = myco__check_integer(L, 4, "size", 1, INT32_MAX);
     struct myco_buf out = {0};
     struct myco_err err = {0};
     size_t consumed_size = 0;
     luaL_argcheck(L, *decompressor != NULL, 1, "the compressor or decompressor is closed");
-    luaL_argcheck(L, from >= 1 && (size_t)from <= input.size + 1, 3,
-        "the start position is outside the compressed data");
-    luaL_argcheck(L, size > 0 && size <= INT32_MAX, 4,
-        "the size limit for the decompressed data must be from 1 byte to 2 GiB");
     input = myco_bytes((const char *)input.data + from - 1, input.size - (size_t)from + 1);
     int rc = myco_decompressor_next(*decompressor, input, &consumed_size, (size_t)size, &out, &err);
     if (rc == 0) {
@@ -69,11 +66,10 @@ static int compressor_next(lua_State *L)
     struct myco_slice bytes = myco__check_slice(L, 2);
     struct myco_buf out = {0};
     struct myco_err err = {0};
-    lua_Integer from = luaL_optinteger(L, 4, 1),
-                to = luaL_optinteger(L, 5, (lua_Integer)bytes.size);
+    lua_Integer size = (lua_Integer)bytes.size;
+    lua_Integer from = myco__opt_integer(L, 4, "from", 1, size + 1, 1);
+    lua_Integer to = myco__opt_integer(L, 5, "to", from - 1, size, size);
     luaL_argcheck(L, *compressor != NULL, 1, "the compressor or decompressor is closed");
-    luaL_argcheck(L, from >= 1 && from - 1 <= to && (size_t)to <= bytes.size, 4,
-        "the byte range to compress is outside the data");
     bytes = myco_bytes((const char *)bytes.data + from - 1, (size_t)(to - from + 1));
     int rc = myco_compressor_feed(*compressor, bytes, lua_toboolean(L, 3), &out, &err);
     if (rc == 0) myco__push_slice(L, myco_buf_as_slice(&out));
@@ -84,7 +80,7 @@ static int compressor_next(lua_State *L)
 /* pack_crc(previous, bytes): returns the updated CRC-32 of a ZIP entry. Start with 0. */
 static int update_zip_crc(lua_State *L)
 {
-    uint32_t previous_crc = (uint32_t)luaL_checkinteger(L, 1);
+    uint32_t previous_crc = myco__check_u32(L, 1, "the CRC");
     lua_pushinteger(L, myco_zip_crc32(previous_crc, myco__check_slice(L, 2)));
     return 1;
 }

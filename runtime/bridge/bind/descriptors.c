@@ -10,10 +10,16 @@
 #include "platform/resolver.h"
 #include "platform/socket.h"
 
+/* Socket handles on Windows also fit in 32 bits. */
+static myco_socket_t check_socket(lua_State *L, int index)
+{
+    return myco__check_int(L, index, "the socket");
+}
+
 /* own(descriptor): makes a forked child release the descriptor. Accepts nil. */
 static int mark_close_on_fork(lua_State *L)
 {
-    myco_os_close_on_fork((intptr_t)luaL_optinteger(L, 1, -1));
+    myco_os_close_on_fork(lua_isnoneornil(L, 1) ? -1 : check_socket(L, 1));
     return 0;
 }
 
@@ -30,7 +36,7 @@ static int push_descriptor_limit(lua_State *L)
 static int duplicate_socket(lua_State *L)
 {
     myco_socket_t copy;
-    int rc = myco_os_socket_duplicate((myco_socket_t)luaL_checkinteger(L, 1), &copy);
+    int rc = myco_os_socket_duplicate(check_socket(L, 1), &copy);
     if (rc) {
         lua_pushnil(L);
         lua_pushfstring(L, "cannot create a file descriptor: %s", uv_strerror(rc));
@@ -43,7 +49,7 @@ static int duplicate_socket(lua_State *L)
 
 static int close_socket(lua_State *L)
 {
-    myco_os_socket_close((myco_socket_t)luaL_checkinteger(L, 1));
+    myco_os_socket_close(check_socket(L, 1));
     return 0;
 }
 
@@ -59,7 +65,7 @@ static int close_handle(lua_State *L)
 {
     if (!call_method(L, "fileno")) return lua_error(L);
     myco_race_shortcut_begin();
-    if (lua_isinteger(L, -1)) myco_race_forget_descriptor((intptr_t)lua_tointeger(L, -1));
+    if (lua_isinteger(L, -1)) myco_race_forget_descriptor(check_socket(L, -1));
     bool is_closed = call_method(L, "close");
     myco_race_shortcut_end();
     return is_closed ? 0 : lua_error(L);
@@ -68,28 +74,27 @@ static int close_handle(lua_State *L)
 /* release_listener(socket), release_udp(socket), share_released_port(socket, port): see port.h. */
 static int release_listener(lua_State *L)
 {
-    myco_os_port_release_listener((myco_socket_t)luaL_checkinteger(L, 1));
+    myco_os_port_release_listener(check_socket(L, 1));
     return 0;
 }
 
 static int release_udp(lua_State *L)
 {
-    myco_os_port_release_udp((myco_socket_t)luaL_optinteger(L, 1, MYCO_NO_SOCKET));
+    myco_os_port_release_udp(lua_isnoneornil(L, 1) ? MYCO_NO_SOCKET : check_socket(L, 1));
     return 0;
 }
 
 static int share_released_port(lua_State *L)
 {
     myco_os_port_share_released(
-        (myco_socket_t)luaL_checkinteger(L, 1), (uint16_t)luaL_checkinteger(L, 2));
+        check_socket(L, 1), (uint16_t)myco__check_integer(L, 2, "port", 0, UINT16_MAX));
     return 0;
 }
 
 /* listen_socket(socket, backlog): returns true, or nil and a message. */
 static int listen_socket(lua_State *L)
 {
-    int rc =
-        myco_os_socket_listen((myco_socket_t)luaL_checkinteger(L, 1), (int)luaL_checkinteger(L, 2));
+    int rc = myco_os_socket_listen(check_socket(L, 1), myco__check_int(L, 2, "backlog"));
     return myco__push_uv_status(L, rc);
 }
 
@@ -97,7 +102,7 @@ static int listen_socket(lua_State *L)
 static int accept_socket(lua_State *L)
 {
     myco_socket_t client;
-    int rc = myco_os_socket_accept((myco_socket_t)luaL_checkinteger(L, 1), &client);
+    int rc = myco_os_socket_accept(check_socket(L, 1), &client);
     if (rc) return rc == UV_EAGAIN ? 0 : myco__push_uv_status(L, rc);
     lua_pushinteger(L, client);
     return 1;
@@ -110,7 +115,7 @@ static int admit_descriptor(lua_State *L)
     static const enum myco_descriptor_use uses[] = {
         MYCO_DESCRIPTOR_CLIENT, MYCO_DESCRIPTOR_ADMIN_PORT, MYCO_DESCRIPTOR_ADMIN_SOCKET};
     enum myco_descriptor_use use = uses[myco__check_option(L, 2, names[0], names)];
-    lua_pushboolean(L, myco_descriptors_admit((intptr_t)luaL_checkinteger(L, 1), use));
+    lua_pushboolean(L, myco_descriptors_admit(check_socket(L, 1), use));
     return 1;
 }
 

@@ -78,7 +78,7 @@ static void run_file_sync(uv_work_t *work)
 /* sync_file(fd, callback) */
 static int sync_file(lua_State *L)
 {
-    int fd = (int)luaL_checkinteger(L, 1);
+    int fd = myco__check_int(L, 1, "fd");
     struct file_request *request = new_request(L, 2);
     request->fd = fd;
     return start(L, request, run_file_sync);

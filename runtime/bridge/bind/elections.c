@@ -1,6 +1,7 @@
 /* Lua bindings for elections, locks and barriers. */
 #include "base/mem.h"
 #include "bridge/bind/bind.h"
+#include "consensus/state/state.h"
 
 static int push_election_state(lua_State *L, const void *payload)
 {
@@ -31,13 +32,10 @@ static int election_campaign(lua_State *L)
     struct myco_election *election = NULL;
     struct myco *node = myco__check_node(L, 1);
     const char *name = myco__check_text(L, 2);
-    lua_Integer priority = luaL_optinteger(L, 3, 0);
-    luaL_argcheck(L, priority >= INT32_MIN && priority <= INT32_MAX, 3,
-        "the priority must be from -2^31 to 2^31-1");
     struct myco_campaign_options options = {.size = sizeof options,
-        .priority = (int)priority,
+        .priority = (int)myco__opt_integer(L, 3, "priority", INT_MIN, INT_MAX, 0),
         .labels = myco__opt_text(L, 4, NULL),
-        .cooldown_ms = myco__optional_ms(L, 5)};
+        .cooldown_ms = myco__optional_ms(L, 5, "cooldown")};
     struct myco__resource *resource =
         myco__resource_new(L, node, myco__callback_new(L, 6), resign_candidacy);
     int rc = myco_campaign_with(
@@ -84,7 +82,7 @@ static int election_transfer_leader(lua_State *L)
 {
     struct myco *node = myco__check_node(L, 1);
     const char *name = myco__check_text(L, 2), *target = myco__check_text(L, 3);
-    unsigned timeout_ms = myco__optional_ms(L, 4);
+    unsigned timeout_ms = myco__optional_ms(L, 4, "timeout");
     MYCO_LUA_RETURN_ASYNC(
         L, 5, myco__on_done_result, myco_transfer_leader_async, node, name, target, timeout_ms);
 }
@@ -111,14 +109,6 @@ static void release_lock(struct myco__resource *resource)
     myco_unlock(resource->handle, NULL, NULL); /* Does nothing after lock_release(). */
 }
 
-static unsigned check_permit_count(lua_State *L, int index)
-{
-    lua_Integer permits = luaL_checkinteger(L, index);
-    luaL_argcheck(L, permits >= 1 && permits <= 1024, index,
-        "the number of permits of a lock must be from 1 to 1024");
-    return (unsigned)permits;
-}
-
 /* lock(node, name, permits, try, wait_ms, function(state)): returns the request's resource. */
 static int lock_acquire(lua_State *L)
 {
@@ -126,9 +116,10 @@ static int lock_acquire(lua_State *L)
     struct myco_lock *lock = NULL;
     struct myco *node = myco__check_node(L, 1);
     const char *name = myco__check_text(L, 2);
-    struct myco_lock_options options = {.permits = check_permit_count(L, 3),
+    struct myco_lock_options options = {
+        .permits = (unsigned)myco__check_integer(L, 3, "permits", 1, MYCO_LOCK_PERMITS_MAX),
         .at_once = lua_toboolean(L, 4),
-        .wait_ms = myco__optional_ms(L, 5)};
+        .wait_ms = myco__optional_ms(L, 5, "wait")};
     struct myco__resource *resource =
         myco__resource_new(L, node, myco__callback_new(L, 6), release_lock);
     int rc = myco_lock_async(node, name, &options, on_lock_state, resource->callback, &lock, &err);
@@ -154,7 +145,7 @@ static int lock_release(lua_State *L)
     struct myco__resource *resource = myco__check_resource(L, 1);
     if (!resource) return myco__push_failure(L, MYCO_ECLOSED, "the node is closed");
     luaL_argcheck(L, resource->release == release_lock && resource->handle, 1, "not an open lock");
-    unsigned timeout_ms = myco__optional_ms(L, 2);
+    unsigned timeout_ms = myco__optional_ms(L, 2, "timeout");
     struct myco__callback *callback = myco__callback_new(L, 3);
     struct lock_release *release = myco_alloc(sizeof *release);
     *release = (struct lock_release){resource->callback, callback};
@@ -172,7 +163,8 @@ static int barrier_wait(lua_State *L)
 {
     struct myco *node = myco__check_node(L, 1);
     const char *name = myco__check_text(L, 2);
-    unsigned party_count = check_permit_count(L, 3), wait_ms = myco__optional_ms(L, 4);
+    unsigned party_count = (unsigned)myco__check_integer(L, 3, "parties", 1, MYCO_LOCK_PERMITS_MAX);
+    unsigned wait_ms = myco__optional_ms(L, 4, "wait");
     MYCO_LUA_RETURN_ASYNC(
         L, 5, myco__on_version_result, myco_barrier_async, node, name, party_count, wait_ms);
 }

@@ -7,7 +7,7 @@
 static int http_bypasses_proxy(lua_State *L)
 {
     const char *list = luaL_checkstring(L, 1), *host = luaL_checkstring(L, 2);
-    lua_pushboolean(L, myco_http_bypasses_proxy(list, host, (unsigned)luaL_checkinteger(L, 3)));
+    lua_pushboolean(L, myco_http_bypasses_proxy(list, host, myco__check_u32(L, 3, "port")));
     return 1;
 }
 
@@ -15,7 +15,7 @@ static int http_bypasses_proxy(lua_State *L)
 static int http_proxy(lua_State *L)
 {
     const char *host = luaL_checkstring(L, 2);
-    unsigned port = (unsigned)luaL_checkinteger(L, 3);
+    unsigned port = myco__check_u32(L, 3, "port");
     lua_pushstring(L, myco_http_proxy(lua_toboolean(L, 1), host, port));
     return 1;
 }
@@ -23,9 +23,10 @@ static int http_proxy(lua_State *L)
 /* http_is_transient(status or error code): returns true if the request is worth retrying. */
 static int http_is_transient(lua_State *L)
 {
-    lua_pushboolean(L, lua_isinteger(L, 1) ? myco_http_status_is_transient((int)lua_tointeger(L, 1))
-                                           : myco_http_error_is_transient(
-                                                 myco__error_code(luaL_checkstring(L, 1), 0)));
+    lua_pushboolean(
+        L, lua_isinteger(L, 1)
+               ? myco_http_status_is_transient(myco__check_int(L, 1, "status"))
+               : myco_http_error_is_transient(myco__error_code(luaL_checkstring(L, 1), 0)));
     return 1;
 }
 

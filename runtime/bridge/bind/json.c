@@ -151,8 +151,7 @@ static int next_token(lua_State *L)
 {
     struct myco_json json = myco_json_reader(myco__check_slice(L, 1), 0);
     const char *text_start = json.at;
-    lua_Integer position = luaL_checkinteger(L, 2);
-    luaL_argcheck(L, position >= 1 && position - 1 <= json.end - text_start, 2, "out of range");
+    lua_Integer position = myco__check_integer(L, 2, "position", 1, json.end - text_start + 1);
     json.at += position - 1;
     do {
         myco_json_next_token(&json);

@@ -36,10 +36,12 @@ static struct myco_change check_change(lua_State *L, int index)
         .if_absent = myco__boolean_field(L, index, "if_absent"),
         .if_present = myco__boolean_field(L, index, "if_present"),
         .keep_ttl = myco__boolean_field(L, index, "keep_ttl")};
-    change.if_version = (uint64_t)myco__integer_field(L, index, "if_version");
-    change.ttl_ms = (uint64_t)myco__integer_field(L, index, "ttl_ms"); /* -1 means no expiry. */
-    change.delta = myco__integer_field(L, index, "delta");
-    change.initial = myco__integer_field(L, index, "initial");
+    change.if_version = myco__u64_field(L, index, "if_version");
+    lua_getfield(L, index, "ttl_ms");
+    change.ttl_ms = myco__optional_ttl(L, -1);
+    lua_pop(L, 1);
+    change.delta = myco__opt_integer_field(L, index, "delta", INT64_MIN, INT64_MAX, 0);
+    change.initial = myco__opt_integer_field(L, index, "initial", INT64_MIN, INT64_MAX, 0);
     struct myco_slice kind = myco__slice_field(L, index, "kind");
     for (int i = 0; change_kind_names[i]; i++)
         if (kind.data && strcmp(change_kind_names[i], kind.data) == 0)
@@ -51,7 +53,7 @@ static struct myco_change check_change(lua_State *L, int index)
 static struct myco_change_options check_change_options(lua_State *L)
 {
     struct myco_change_options options = MYCO_CHANGE_OPTIONS_INIT;
-    options.timeout_ms = myco__optional_ms(L, 3);
+    options.timeout_ms = myco__optional_ms(L, 3, "timeout");
     options.fence = myco__check_fence(L, 4);
     return options;
 }
@@ -135,18 +137,6 @@ static const char *check_text_field(lua_State *L, int index, const char *name)
     return text.data;
 }
 
-static lua_Number check_number_field(
-    lua_State *L, int index, const char *name, lua_Number min, lua_Number max)
-{
-    int is_number = 1;
-    lua_Number number =
-        lua_getfield(L, index, name) == LUA_TNIL ? 0 : lua_tonumberx(L, -1, &is_number);
-    if (!is_number || !(number >= min && number <= max))
-        luaL_error(L, "the option %s is out of range", name);
-    lua_pop(L, 1);
-    return number;
-}
-
 /* Reads an item's headers into an array, and stores that in the item's table to keep it alive. */
 static void check_item_headers(lua_State *L, int index, struct myco_outbox_item *item)
 {
@@ -164,19 +154,20 @@ static void check_item_headers(lua_State *L, int index, struct myco_outbox_item 
 /* Reads a table with the fields of struct myco_outbox_item, and borrows its strings. */
 static struct myco_outbox_item check_outbox_item(lua_State *L, int index)
 {
-    const lua_Number time_max_ms = 1e15;
     luaL_checktype(L, index, LUA_TTABLE);
     struct myco_outbox_item item = {.subject = check_text_field(L, index, "subject"),
         .queue = check_text_field(L, index, "queue"),
         .data = myco__slice_field(L, index, "data"),
         .id = check_text_field(L, index, "id"),
         .key = myco__slice_field(L, index, "key"),
-        .delay_ms = (uint64_t)check_number_field(L, index, "delay_ms", 0, time_max_ms),
-        .at_ms = (uint64_t)check_number_field(L, index, "at_ms", 0, time_max_ms),
-        .priority = (int)check_number_field(L, index, "priority", INT32_MIN, INT32_MAX),
-        .retries = (int)check_number_field(L, index, "retries", -1, INT32_MAX),
-        .job_timeout_ms = (unsigned)check_number_field(L, index, "job_timeout_ms", 0, UINT32_MAX),
-        .backoff_ms = (unsigned)check_number_field(L, index, "backoff_ms", 0, UINT32_MAX)};
+        .delay_ms = myco__duration_field(L, index, "delay_ms", "delay", MYCO_LUA_TIME_MS_MAX),
+        .at_ms = myco__duration_field(L, index, "at_ms", "at", MYCO_LUA_TIME_MS_MAX),
+        .priority = (int)myco__opt_integer_field(L, index, "priority", INT_MIN, INT_MAX, 0),
+        .retries = (int)myco__opt_integer_field(L, index, "retries", -1, INT_MAX, 0),
+        .job_timeout_ms =
+            (unsigned)myco__duration_field(L, index, "job_timeout_ms", "timeout", UINT32_MAX),
+        .backoff_ms =
+            (unsigned)myco__duration_field(L, index, "backoff_ms", "backoff", UINT32_MAX)};
     item.successor = myco__boolean_field(L, index, "successor");
     check_item_headers(L, index, &item);
     return item;

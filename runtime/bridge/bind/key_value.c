@@ -50,8 +50,8 @@ static int mycel_septum_alter(lua_State *L)
     struct myco *node = myco__check_node(L, 1);
     const char *name = myco__check_text(L, 2), *spec = myco__check_text(L, 4);
     bool is_unconditional = lua_isnoneornil(L, 3);
-    uint64_t version = is_unconditional ? 0 : (uint64_t)luaL_checkinteger(L, 3);
-    unsigned timeout_ms = myco__optional_ms(L, 5);
+    uint64_t version = myco__opt_u64(L, 3, "if_version", 0);
+    unsigned timeout_ms = myco__optional_ms(L, 5, "timeout");
     struct myco__callback *callback = myco__callback_new(L, 6);
     int status = is_unconditional ? myco_septum_alter_async(node, name, spec, timeout_ms,
                                         myco__on_version_result, callback)
@@ -65,7 +65,8 @@ static int mycel_septum_reshard(lua_State *L)
 {
     struct myco *node = myco__check_node(L, 1);
     const char *name = myco__check_text(L, 2);
-    lua_Integer requested = luaL_checkinteger(L, 3);
+    lua_Integer requested = myco__check_i64(L, 3, "shards");
+    /* The core rejects UINT32_MAX like any other invalid count, with an error that has the range. */
     uint32_t shard_count =
         requested < 0 || requested > UINT32_MAX ? UINT32_MAX : (uint32_t)requested;
     bool is_cancel = lua_toboolean(L, 4);
@@ -83,7 +84,7 @@ static int mycel_septum_delete(lua_State *L)
     struct myco *node = myco__check_node(L, 1);
     const char *name = myco__check_text(L, 2);
     bool is_stream = lua_toboolean(L, 3);
-    unsigned timeout_ms = myco__optional_ms(L, 4);
+    unsigned timeout_ms = myco__optional_ms(L, 4, "timeout");
     MYCO_LUA_RETURN_ASYNC(L, 5, myco__on_version_result,
         is_stream ? myco_stream_delete_async : myco_septum_delete_async, node, name, timeout_ms);
 }
@@ -115,7 +116,7 @@ static void on_get(const struct myco_result *result, void *data)
 struct myco_fence myco__check_fence(lua_State *L, int first)
 {
     struct myco_fence fence = {myco__opt_text(L, first, NULL), 0};
-    if (fence.name) fence.epoch = (uint64_t)luaL_checkinteger(L, first + 1);
+    if (fence.name) fence.epoch = myco__check_u64(L, first + 1, "the epoch of fence");
     return fence;
 }
 
@@ -123,12 +124,10 @@ struct myco_fence myco__check_fence(lua_State *L, int first)
 static struct myco_put_options check_put_options(lua_State *L, int first)
 {
     struct myco_put_options options = {0};
-    options.if_version = (uint64_t)luaL_optinteger(L, first, 0);
-    lua_Integer ttl_ms = luaL_optinteger(L, first + 1, 0);
-    luaL_argcheck(L, ttl_ms >= 0, first + 1, "the TTL in milliseconds must not be negative");
-    options.ttl_ms = (uint64_t)ttl_ms;
+    options.if_version = myco__opt_u64(L, first, "if_version", 0);
+    options.ttl_ms = myco__opt_u64(L, first + 1, "ttl", 0);
     options.if_absent = lua_toboolean(L, first + 2);
-    options.timeout_ms = myco__optional_ms(L, first + 3);
+    options.timeout_ms = myco__optional_ms(L, first + 3, "timeout");
     return options;
 }
 
@@ -151,9 +150,9 @@ static int mycel_get(lua_State *L)
     struct myco_septum *septum = myco__check_septum(L, 1);
     struct myco_slice key = myco__check_slice(L, 2);
     struct myco_read_options options = MYCO_READ_OPTIONS_INIT;
-    options.timeout_ms = myco__optional_ms(L, 3);
+    options.timeout_ms = myco__optional_ms(L, 3, "timeout");
     options.fence = myco__check_fence(L, 4);
-    options.version_min = (uint64_t)luaL_optinteger(L, 6, 0);
+    options.version_min = myco__opt_u64(L, 6, "version_min", 0);
     MYCO_LUA_RETURN_ASYNC(L, 7, on_get, myco_read_async, septum, key, &options);
 }
 
@@ -180,8 +179,8 @@ static int mycel_del(lua_State *L)
 {
     struct myco_septum *septum = myco__check_septum(L, 1);
     struct myco_slice key = myco__check_slice(L, 2);
-    struct myco_put_options options = {.if_version = (uint64_t)luaL_optinteger(L, 3, 0),
-        .timeout_ms = myco__optional_ms(L, 4),
+    struct myco_put_options options = {.if_version = myco__opt_u64(L, 3, "if_version", 0),
+        .timeout_ms = myco__optional_ms(L, 4, "timeout"),
         .fence = myco__check_fence(L, 5)};
     MYCO_LUA_RETURN_ASYNC(L, 7, myco__on_existed_result, myco_del_async, septum, key, &options);
 }
@@ -191,7 +190,7 @@ static int mycel_count(lua_State *L)
 {
     struct myco_septum *septum = myco__check_septum(L, 1);
     struct myco_slice prefix = myco__check_slice(L, 2);
-    unsigned timeout_ms = myco__optional_ms(L, 3);
+    unsigned timeout_ms = myco__optional_ms(L, 3, "timeout");
     MYCO_LUA_RETURN_ASYNC(
         L, 4, myco__on_count_result, myco_count_prefix_async, septum, prefix, timeout_ms);
 }
@@ -239,14 +238,12 @@ static void on_page(const struct myco_page *page, void *data)
 static int mycel_scan(lua_State *L)
 {
     struct myco_septum *septum = myco__check_septum(L, 1);
-    lua_Integer limit = luaL_checkinteger(L, 4);
-    luaL_argcheck(L, limit >= 1 && limit <= 100000, 4, "the scan limit must be from 1 to 100000");
     struct myco_scan_options options = {.size = sizeof options,
         .prefix = myco__check_slice(L, 2),
         .cursor = myco__check_slice(L, 3),
-        .limit = (unsigned)limit,
+        .limit = (unsigned)myco__check_integer(L, 4, "limit", 1, 100000),
         .keys_only = lua_toboolean(L, 5),
-        .timeout_ms = myco__optional_ms(L, 6),
+        .timeout_ms = myco__optional_ms(L, 6, "timeout"),
         .start = myco__check_slice(L, 7),
         .end = myco__check_slice(L, 8),
         .sorted = lua_toboolean(L, 9),

@@ -59,8 +59,8 @@ static int loader_open(lua_State *L)
     struct myco *node = myco__check_node(L, 1);
     struct myco_septum *septum = myco__check_septum(L, 2);
     struct myco_loader_options options = {.size = sizeof options,
-        .ttl_ms = (uint64_t)luaL_checkinteger(L, 3),
-        .timeout_ms = myco__optional_ms(L, 4)};
+        .ttl_ms = myco__optional_ttl(L, 3),
+        .timeout_ms = myco__optional_ms(L, 4, "timeout")};
     if (myco__is_on_other_loop(L, node)) return myco__push_other_loop_error(L, "loader");
     struct myco__resource *resource =
         myco__resource_new(L, node, myco__callback_new(L, 5), close_loader);
@@ -143,8 +143,8 @@ static int open_writer(lua_State *L)
     const char *name = myco__check_text(L, 3);
     struct myco_write_behind_options options = {.size = sizeof options,
         .prefix = myco__check_slice(L, 4),
-        .count_max = (unsigned)luaL_checkinteger(L, 5),
-        .wait_ms = myco__optional_ms(L, 6)};
+        .count_max = myco__check_u32(L, 5, "size"),
+        .wait_ms = myco__optional_ms(L, 6, "every")};
     if (myco__is_on_other_loop(L, node)) return myco__push_other_loop_error(L, "write_behind");
     struct myco__resource *resource =
         myco__resource_new(L, node, myco__callback_new(L, 7), close_writer);

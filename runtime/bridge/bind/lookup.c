@@ -27,7 +27,7 @@ static int release_lookup(lua_State *L)
 static int start_lookup(lua_State *L)
 {
     const char *host = myco__check_text(L, 1);
-    int family = (int)luaL_checkinteger(L, 2);
+    int family = myco__check_int(L, 2, "family");
     struct myco_os_lookup **lookup =
         myco__new_userdata(L, sizeof(void *), LOOKUP_TYPE, release_lookup);
     int rc = myco_os_lookup_start(host, family, lookup);

@@ -72,24 +72,9 @@ static const char *get_string_option(lua_State *L, const char *name)
     return myco__to_text(L, -1);
 }
 
-static unsigned get_unsigned_option(lua_State *L, const char *name, unsigned fallback)
+static unsigned get_duration_option(lua_State *L, const char *name)
 {
-    int is_integer, type = lua_getfield(L, 1, name);
-    lua_Integer value = lua_tointegerx(L, -1, &is_integer);
-    lua_pop(L, 1);
-    if (type == LUA_TNIL) return fallback;
-    if (!is_integer || value < 0 || value > UINT32_MAX)
-        luaL_error(L, "option %s must be an integer from 0 to 2^32-1", name);
-    return (unsigned)value;
-}
-
-static uint64_t size_option(lua_State *L, const char *name)
-{
-    lua_getfield(L, 1, name);
-    lua_Integer bytes = luaL_optinteger(L, -1, 0);
-    lua_pop(L, 1);
-    if (bytes < 0) luaL_error(L, "option %s must not be negative", name);
-    return (uint64_t)bytes;
+    return (unsigned)myco__duration_field(L, 1, name, name, UINT32_MAX);
 }
 
 static void read_options(lua_State *L, struct myco_options *options)
@@ -111,25 +96,25 @@ static void read_options(lua_State *L, struct myco_options *options)
     options->store_key = get_string_option(L, "store_key");
     options->lua_path = get_string_option(L, "lua_path");
     options->config = get_string_option(L, "config");
-    options->expect = get_unsigned_option(L, "expect", 0);
-    options->timeout_ms = get_unsigned_option(L, "timeout_ms", 0);
-    options->lease_ms = get_unsigned_option(L, "lease_ms", 0);
-    options->value_size_max = get_unsigned_option(L, "value_size_max", 0);
-    options->disk_reserve = size_option(L, "disk_reserve");
-    options->memory_max = size_option(L, "memory_max");
-    options->shutdown_upload_ms = size_option(L, "shutdown_upload_ms");
-    options->lua_ms = get_unsigned_option(L, "lua_ms", 0);
-    options->script_ms = get_unsigned_option(L, "script_ms", 0);
-    options->script_size_max = get_unsigned_option(L, "script_size_max", 0);
-    options->events_max = get_unsigned_option(L, "events_max", 0);
-    options->insecure_network = get_unsigned_option(L, "insecure_network", 0);
+    options->expect = myco__u32_field(L, 1, "expect");
+    options->timeout_ms = get_duration_option(L, "timeout");
+    options->lease_ms = get_duration_option(L, "lease");
+    options->value_size_max = myco__u32_field(L, 1, "value_size_max");
+    options->disk_reserve = myco__u64_field(L, 1, "disk_reserve");
+    options->memory_max = myco__u64_field(L, 1, "memory");
+    options->shutdown_upload_ms = myco__u64_field(L, 1, "shutdown_upload");
+    options->lua_ms = get_duration_option(L, "lua_time");
+    options->script_ms = get_duration_option(L, "script_time");
+    options->script_size_max = myco__u32_field(L, 1, "script_memory");
+    options->events_max = myco__u32_field(L, 1, "events_max");
+    options->insecure_network = myco__u32_field(L, 1, "insecure_network");
     options->long_subjects = 1;
-    options->client = get_unsigned_option(L, "client", 0);
-    options->no_lua = get_unsigned_option(L, "no_lua", 0);
-    options->diskless = get_unsigned_option(L, "diskless", 0);
-    options->store_lease_ms = get_unsigned_option(L, "store_lease_ms", 0);
-    options->no_nap = get_unsigned_option(L, "no_nap", 0);
-    options->no_rejoin = get_unsigned_option(L, "no_rejoin", 0);
+    options->client = myco__u32_field(L, 1, "client");
+    options->no_lua = myco__u32_field(L, 1, "no_lua");
+    options->diskless = myco__u32_field(L, 1, "diskless");
+    options->store_lease_ms = get_duration_option(L, "store_lease");
+    options->no_nap = myco__u32_field(L, 1, "no_nap");
+    options->no_rejoin = myco__u32_field(L, 1, "no_rejoin");
 }
 
 /* Reads the options `log` ("text" or "json", on stderr) and `log_level`. `log` cannot be a Lua
@@ -155,10 +140,10 @@ static int open_node(
     lua_State *L, const struct myco_options *options, struct myco **node, struct myco_err *err)
 {
     struct myco__lua_state *state = myco__state_of(L);
-    if (!get_unsigned_option(L, "thread", 0)) return myco_open_uv(node, state->loop, options, err);
+    if (!myco__u32_field(L, 1, "thread")) return myco_open_uv(node, state->loop, options, err);
     int rc = myco__mailbox_open(state, err);
     if (rc) return rc;
-    unsigned test_index = get_unsigned_option(L, "test_index", 0);
+    unsigned test_index = myco__u32_field(L, 1, "test_index");
     if (!test_index) return myco_open(node, options, err);
     lua_getfield(L, 1, "test");
     return myco_test_start(myco__check_test(L, -1), test_index - 1, options, node, err);
@@ -212,7 +197,8 @@ static void on_closed(void *data)
     int rc = myco_close_status(request->node, &err);
     myco_unref(request->node);
     myco_list_remove(&request->lua_node->link);
-    myco__state_enter(request->state, drop_node_from_lua_registry, request->lua_node, NULL);
+    /* A Lua error is logged, and no caller waits for it. */
+    (void)myco__state_enter(request->state, drop_node_from_lua_registry, request->lua_node, NULL);
     if (request->callback)
         myco__on_done_result(&(struct myco_result){rc, err.message}, request->callback);
     myco_free(request);
@@ -435,7 +421,8 @@ static int on_unexposed_call(struct myco_slice arguments, struct myco_reply *rep
 
 static void unexpose_function(struct myco__resource *resource)
 {
-    myco_expose(resource->node, resource->handle, on_unexposed_call, NULL);
+    /* This fails only if the node has closed, which then calls no function. */
+    (void)myco_expose(resource->node, resource->handle, on_unexposed_call, NULL);
     myco_free(resource->handle);
 }
 

@@ -13,7 +13,7 @@ struct myco__callback *myco__begin_handle_open(
     *arguments = (struct myco__open_arguments){.node = myco__check_node(L, 1),
         .name = myco__check_text(L, 2),
         .spec = myco__opt_text(L, 3, NULL),
-        .timeout_ms = myco__optional_ms(L, 4)};
+        .timeout_ms = myco__optional_ms(L, 4, "timeout")};
     struct myco__callback *callback = myco__callback_new(L, 5);
     myco__callback_set_handle_type(L, callback, type);
     return callback;

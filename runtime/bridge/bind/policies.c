@@ -76,9 +76,7 @@ static int policies_compute_key_shards(lua_State *L)
     struct myco_err err = {0};
     struct myco_septum_record septum = {0};
     const char *error;
-    lua_Integer shard_count = luaL_checkinteger(L, 2);
-    luaL_argcheck(L, shard_count >= 1 && shard_count <= MYCO_SHARDS_MAX, 2,
-        "the number of shards must be from 1 to 4096");
+    lua_Integer shard_count = myco__check_integer(L, 2, "the number of shards", 1, MYCO_SHARDS_MAX);
     luaL_checktype(L, 3, LUA_TTABLE);
     int key_count = (int)lua_rawlen(L, 3);
     struct myco_buf *result = myco__new_buf(L), *table = myco__new_buf(L);
@@ -93,7 +91,9 @@ static int policies_compute_key_shards(lua_State *L)
         lua_pop(L, 1);
     }
     lua_createtable(L, key_count, 0); /* Allocate first, so that no Lua error leaks `sharding`. */
-    myco_sharding_decode(myco_buf_as_slice(table), septum.options.shard_count, &septum.sharding);
+    if (!myco_sharding_decode(
+            myco_buf_as_slice(table), septum.options.shard_count, &septum.sharding))
+        return myco__push_failure(L, MYCO_EPOLICY, "the sharding policy returned an invalid table");
     for (int i = 1; i <= key_count; i++) {
         lua_rawgeti(L, 3, i);
         lua_pushinteger(L, myco_shard_for_key(&septum, myco__check_slice(L, lua_gettop(L))));

@@ -36,14 +36,14 @@ static int open_tree(lua_State *L)
 {
     static const luaL_Reg methods[] = {{"stop", stop_tree}, {"close", close_tree}, {NULL, NULL}};
     struct myco_err err;
-    lua_Integer pid = luaL_checkinteger(L, 1), memory_max = luaL_optinteger(L, 2, 0);
-    luaL_argcheck(L, pid > 1 && pid <= INT_MAX, 1, "not the ID of a child process");
+    int pid = (int)myco__check_integer(L, 1, "the ID of a child process", 2, INT_MAX);
+    uint64_t memory_max = myco__opt_u64(L, 2, "memory", 0);
     struct process_tree *tree = myco__new_userdata(L, sizeof *tree, TREE_METATABLE, close_tree);
     lua_getmetatable(L, -1);
     luaL_newlib(L, methods);
     lua_setfield(L, -2, "__index");
     lua_pop(L, 1);
-    int rc = myco_os_process_tree_open((int)pid, (uint64_t)memory_max, &tree->handle);
+    int rc = myco_os_process_tree_open(pid, memory_max, &tree->handle);
     tree->is_open = rc == 0;
     if (tree->is_open) return 1;
     myco_err_sys(&err, myco_os_errno_from_uv(rc), "cannot take control of the program's processes");

@@ -83,9 +83,9 @@ static int cytoplasm_subscribe(lua_State *L)
     struct myco *node = myco__check_node(L, 1);
     const char *subject = myco__check_text(L, 2);
     struct myco_sub_options options = {.queue = myco__opt_text(L, 3, NULL),
-        .window = (unsigned)luaL_checkinteger(L, 4) | MYCO_WINDOW_LIMITS_BYTES,
-        .slow = (enum myco_slow)luaL_checkinteger(L, 5),
-        .waiting_max = (size_t)luaL_checkinteger(L, 6),
+        .window = myco__check_u32(L, 4, "window") | MYCO_WINDOW_LIMITS_BYTES,
+        .slow = (enum myco_slow)myco__check_int(L, 5, "slow"),
+        .waiting_max = myco__check_size(L, 6, "waiting"),
         .gap = on_gap};
     luaL_checktype(L, 7, LUA_TFUNCTION);
     luaL_checktype(L, 8, LUA_TFUNCTION);
@@ -113,7 +113,7 @@ static struct myco_sub *check_subscription(lua_State *L)
 static int cytoplasm_ack_messages(lua_State *L)
 {
     struct myco_sub *sub = check_subscription(L);
-    if (sub) myco_sub_ack(sub, (unsigned)luaL_checkinteger(L, 2));
+    if (sub) myco_sub_ack(sub, myco__check_u32(L, 2, "count"));
     return 0;
 }
 
@@ -121,7 +121,7 @@ static int cytoplasm_ack_messages(lua_State *L)
 static int cytoplasm_drain(lua_State *L)
 {
     struct myco_sub *sub = check_subscription(L);
-    unsigned timeout_ms = myco__optional_ms(L, 2);
+    unsigned timeout_ms = myco__optional_ms(L, 2, "timeout");
     if (!sub) return luaL_error(L, "the node is closed");
     MYCO_LUA_RETURN_ASYNC(L, 3, myco__on_done_result, myco_sub_drain_async, sub, timeout_ms);
 }
@@ -138,8 +138,8 @@ static int cytoplasm_count_unhandled(lua_State *L)
 static int cytoplasm_set_queue_limit(lua_State *L)
 {
     struct myco_sub *sub = check_subscription(L);
-    enum myco_slow slow = (enum myco_slow)luaL_checkinteger(L, 2);
-    if (sub) myco__sub_set_queue_limit(sub, slow, (size_t)luaL_checkinteger(L, 3));
+    enum myco_slow slow = (enum myco_slow)myco__check_int(L, 2, "slow");
+    if (sub) myco__sub_set_queue_limit(sub, slow, myco__check_size(L, 3, "waiting"));
     return 0;
 }
 
@@ -235,8 +235,8 @@ static int cytoplasm_gather_replies(lua_State *L)
     struct myco__header_list headers;
     myco__check_headers(L, 6, &headers);
     struct myco_gather_options options = {.size = sizeof options,
-        .timeout_ms = myco__optional_ms(L, 4),
-        .answers = (unsigned)luaL_optinteger(L, 5, 0),
+        .timeout_ms = myco__optional_ms(L, 4, "timeout"),
+        .answers = myco__optional_limit(L, 5, "count", 0),
         .headers = headers.items,
         .header_count = headers.item_count};
     luaL_checktype(L, 7, LUA_TFUNCTION);
@@ -257,7 +257,7 @@ static int cytoplasm_gather_replies(lua_State *L)
 static int cytoplasm_flush(lua_State *L)
 {
     struct myco *node = myco__check_node(L, 1);
-    unsigned timeout_ms = myco__optional_ms(L, 2);
+    unsigned timeout_ms = myco__optional_ms(L, 2, "timeout");
     MYCO_LUA_RETURN_ASYNC(L, 3, myco__on_done_result, myco_flush_async, node, timeout_ms);
 }
 

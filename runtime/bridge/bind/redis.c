@@ -25,7 +25,7 @@ static int run_commands(lua_State *L, unsigned flags, int timeout_index)
 {
     struct myco_septum *septum = myco__check_septum(L, 1);
     struct myco_slice commands = myco__check_slice(L, 2);
-    unsigned timeout_ms = myco__optional_ms(L, timeout_index);
+    unsigned timeout_ms = myco__optional_ms(L, timeout_index, "timeout");
     MYCO_LUA_RETURN_ASYNC(
         L, timeout_index + 1, on_replies, myco_redis, septum, commands, flags, timeout_ms);
 }
@@ -50,7 +50,7 @@ static int redis_swapdb(lua_State *L)
 {
     struct myco *node = myco__check_node(L, 1);
     const char *first_septum = myco__check_text(L, 2), *second_septum = myco__check_text(L, 3);
-    unsigned timeout_ms = myco__optional_ms(L, 4);
+    unsigned timeout_ms = myco__optional_ms(L, 4, "timeout");
     MYCO_LUA_RETURN_ASYNC(L, 5, myco__on_version_result, myco_redis_swap, node, first_septum,
         second_septum, timeout_ms);
 }

@@ -36,15 +36,6 @@ static const char *string_option(lua_State *L, const char *name)
     return text;
 }
 
-static lua_Number number_option(lua_State *L, const char *name, lua_Number min, lua_Number max)
-{
-    lua_getfield(L, 2, name);
-    lua_Number number = lua_isnil(L, -1) ? 0 : luaL_checknumber(L, -1);
-    if (!(number >= min && number <= max)) luaL_error(L, "the option %s is out of range", name);
-    lua_pop(L, 1);
-    return number;
-}
-
 static int enum_option(lua_State *L, const char *name, const char *const *choices)
 {
     const char *text = string_option(L, name);
@@ -54,8 +45,7 @@ static int enum_option(lua_State *L, const char *name, const char *const *choice
     return index;
 }
 
-#define TIME_MS_MAX         1e15
-#define UNSIGNED_OPTION_MAX 4e9
+#define DURATION_MS_MAX 4000000000
 
 /* schedule(node, {verb =, …}, callback): runs a scheduling operation. The table has the fields of
  * struct myco_schedule, and passes the fencing token as `shown` (its name) and `epoch`. */
@@ -77,26 +67,29 @@ static int run_schedule_operation(lua_State *L)
         .subject = string_option(L, "subject"),
         .line = string_option(L, "line"),
         .text = string_option(L, "text"),
-        .delay_ms = (uint64_t)number_option(L, "delay_ms", 0, TIME_MS_MAX),
-        .at_ms = (uint64_t)number_option(L, "at_ms", 0, TIME_MS_MAX),
-        .priority = (int)number_option(L, "priority", INT32_MIN, INT32_MAX),
-        .retries = (int)number_option(L, "retries", -1, INT32_MAX),
-        .job_timeout_ms = (unsigned)number_option(L, "job_timeout_ms", 0, UNSIGNED_OPTION_MAX),
-        .backoff_ms = (unsigned)number_option(L, "backoff_ms", 0, UNSIGNED_OPTION_MAX),
-        .progress = (unsigned)number_option(L, "progress", 0, 100),
-        .states = (unsigned)number_option(L, "states", 0, 7),
-        .limit = (unsigned)number_option(L, "limit", 0, UNSIGNED_OPTION_MAX),
-        .timeout_ms = (unsigned)number_option(L, "timeout_ms", 0, UNSIGNED_OPTION_MAX)};
-    operation.limits = (struct myco_queue_limits){
-        .concurrency = (unsigned)number_option(L, "concurrency", 0, UINT32_MAX),
-        .rate = (unsigned)number_option(L, "rate", 0, UINT32_MAX),
-        .key_concurrency = (unsigned)number_option(L, "key_concurrency", 0, UINT32_MAX),
-        .key_rate = (unsigned)number_option(L, "key_rate", 0, UINT32_MAX)};
+        .delay_ms = myco__duration_field(L, 2, "delay_ms", "delay", MYCO_LUA_TIME_MS_MAX),
+        .at_ms = myco__duration_field(L, 2, "at_ms", "at", MYCO_LUA_TIME_MS_MAX),
+        .priority = (int)myco__opt_integer_field(L, 2, "priority", INT32_MIN, INT32_MAX, 0),
+        .retries = (int)myco__opt_integer_field(L, 2, "retries", -1, INT32_MAX, 0),
+        .job_timeout_ms =
+            (unsigned)myco__duration_field(L, 2, "job_timeout_ms", "timeout", DURATION_MS_MAX),
+        .backoff_ms =
+            (unsigned)myco__duration_field(L, 2, "backoff_ms", "backoff", DURATION_MS_MAX),
+        .progress = (unsigned)myco__opt_integer_field(L, 2, "progress", 0, 100, 0),
+        .states = (unsigned)myco__opt_integer_field(L, 2, "states", 0, 7, 0),
+        .limit = myco__u32_field(L, 2, "limit"),
+        .timeout_ms =
+            (unsigned)myco__duration_field(L, 2, "timeout_ms", "timeout", DURATION_MS_MAX)};
+    operation.limits =
+        (struct myco_queue_limits){.concurrency = myco__u32_field(L, 2, "concurrency"),
+            .rate = myco__u32_field(L, 2, "rate"),
+            .key_concurrency = myco__u32_field(L, 2, "key_concurrency"),
+            .key_rate = myco__u32_field(L, 2, "key_rate")};
     lua_getfield(L, 2, "fence");
-    operation.fence = (uint64_t)lua_tointeger(L, -1);
+    operation.fence = (uint64_t)myco__opt_i64(L, -1, "the epoch of the job", 0);
     lua_getfield(L, 2, "epoch");
-    operation.shown =
-        (struct myco_fence){string_option(L, "shown"), (uint64_t)lua_tointeger(L, -1)};
+    operation.shown.epoch = myco__opt_u64(L, -1, "the epoch of fence", 0);
+    operation.shown.name = string_option(L, "shown");
     lua_getfield(L, 2, "data");
     if (!lua_isnil(L, -1)) operation.data = myco__check_slice(L, lua_gettop(L));
     MYCO_LUA_RETURN_ASYNC(L, 3, on_schedule_result, myco_schedule_async, node, &operation);
@@ -137,14 +130,14 @@ static int cron_next(lua_State *L)
 {
     struct myco_cron cron;
     struct myco_err err = {0};
-    lua_Integer after_ms = luaL_checkinteger(L, 2);
+    uint64_t after_ms = myco__check_u64(L, 2, "the time");
     if (myco_cron_parse(&cron, myco__check_text(L, 1), &err)) return myco__push_err(L, &err);
     struct myco_zone *zone = NULL;
     if (!lua_isnoneornil(L, 3)) {
         zone = myco_zone_parse(myco__check_slice(L, 3), &err);
         if (!zone) return myco__push_err(L, &err);
     }
-    lua_Integer next_ms = (lua_Integer)myco_cron_next(&cron, zone, (uint64_t)after_ms);
+    lua_Integer next_ms = (lua_Integer)myco_cron_next(&cron, zone, after_ms);
     myco_zone_free(zone);
     lua_pushinteger(L, next_ms);
     return 1;

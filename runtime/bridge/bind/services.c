@@ -27,7 +27,8 @@ static int service_set_health(lua_State *L)
 {
     struct myco__resource *resource = myco__check_resource(L, 1);
     if (resource && resource->release == withdraw_service)
-        myco_service_health(resource->handle, lua_toboolean(L, 2));
+        /* This fails only if the node has closed, which withdraws the service. */
+        (void)myco_service_health(resource->handle, lua_toboolean(L, 2));
     return 0;
 }
 
@@ -36,7 +37,7 @@ static int service_lookup(lua_State *L)
 {
     struct myco *node = myco__check_node(L, 1);
     const char *name = myco__opt_text(L, 2, NULL), *tag = myco__opt_text(L, 3, NULL);
-    unsigned timeout_ms = myco__optional_ms(L, 4);
+    unsigned timeout_ms = myco__optional_ms(L, 4, "timeout");
     MYCO_LUA_RETURN_ASYNC(
         L, 5, myco__on_bytes_result, myco_lookup_async, node, name, tag, timeout_ms);
 }

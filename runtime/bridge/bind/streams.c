@@ -49,8 +49,8 @@ static struct myco_slice optional_slice(lua_State *L, int index)
 
 static struct myco_position check_position(lua_State *L, int index)
 {
-    uint32_t partition = (uint32_t)luaL_checkinteger(L, index);
-    return (struct myco_position){partition, (uint64_t)luaL_checkinteger(L, index + 1)};
+    uint32_t partition = myco__check_u32(L, index, "partition");
+    return (struct myco_position){partition, myco__check_u64(L, index + 1, "offset")};
 }
 
 /* Reads if_subject, if_subject_last and rollup, starting at argument `index`. Each may be nil. */
@@ -59,7 +59,7 @@ static void read_subject_options(
 {
     static const char *const rollups[] = {"none", "subject", "all", NULL};
     options->if_subject = myco__opt_text(L, index, NULL);
-    options->if_subject_last = (uint64_t)luaL_optinteger(L, index + 1, 0);
+    options->if_subject_last = myco__opt_u64(L, index + 1, "if_subject_last", 0);
     options->rollup = (enum myco_rollup)myco__check_option(L, index + 2, "none", rollups);
 }
 
@@ -78,12 +78,12 @@ static int stream_publish(lua_State *L)
         .id = optional_slice(L, 5),
         .headers = headers.items,
         .header_count = headers.item_count,
-        .if_next = (uint64_t)luaL_optinteger(L, 7, 0),
-        .timeout_ms = myco__optional_ms(L, 8),
+        .if_next = myco__opt_u64(L, 7, "if_next", 0),
+        .timeout_ms = myco__optional_ms(L, 8, "timeout"),
         .fence = myco__check_fence(L, 9)};
     read_subject_options(L, 11, &options);
     options.if_last_id = optional_slice(L, 14);
-    options.ttl_ms = (uint64_t)luaL_optinteger(L, 15, 0);
+    options.ttl_ms = myco__optional_ttl(L, 15);
     MYCO_LUA_RETURN_ASYNC(
         L, 16, on_published, myco_stream_publish_async, stream, subject, data, &options);
 }
@@ -121,8 +121,8 @@ static int stream_publish_many(lua_State *L)
     struct myco_stream_publish_options options = {.size = sizeof options,
         .key = optional_slice(L, 3),
         .id = optional_slice(L, 4),
-        .if_next = (uint64_t)luaL_optinteger(L, 5, 0),
-        .timeout_ms = myco__optional_ms(L, 6),
+        .if_next = myco__opt_u64(L, 5, "if_next", 0),
+        .timeout_ms = myco__optional_ms(L, 6, "timeout"),
         .fence = myco__check_fence(L, 7)};
     if (!message_count || message_count > MYCO_STREAM_PUBLISH_MAX)
         return myco__push_failure(L, MYCO_EINVAL, "publish_many requires 1 to 1,024 messages");
@@ -147,7 +147,7 @@ static void check_sequenced_message(
     int item_index = lua_gettop(L);
     luaL_checktype(L, item_index, LUA_TTABLE);
     for (int i = 1; i <= 5; i++) lua_rawgeti(L, item_index, i);
-    message->number = (uint64_t)luaL_checkinteger(L, item_index + 1);
+    message->number = myco__check_u64(L, item_index + 1, "number");
     message->subject = myco__check_text(L, item_index + 2);
     message->data = myco__check_slice(L, item_index + 3);
     message->key = optional_slice(L, item_index + 4);
@@ -161,11 +161,10 @@ static int stream_publish_sequenced(lua_State *L)
 {
     struct myco_stream *stream = check_stream(L, 1);
     const char *producer = myco__check_text(L, 2);
-    uint64_t after_seq = (uint64_t)luaL_checkinteger(L, 3),
-             upto_seq = (uint64_t)luaL_checkinteger(L, 4);
+    uint64_t after_seq = myco__check_u64(L, 3, "after"), upto_seq = myco__check_u64(L, 4, "upto");
     luaL_checktype(L, 5, LUA_TTABLE);
     size_t message_count = lua_rawlen(L, 5);
-    unsigned timeout_ms = myco__optional_ms(L, 6);
+    unsigned timeout_ms = myco__optional_ms(L, 6, "timeout");
     if (message_count > MYCO_STREAM_SEQUENCED_MAX)
         return myco__push_failure(
             L, MYCO_EINVAL, "stream:publish_sequenced() accepts at most 1,023 messages per call");
@@ -187,7 +186,7 @@ static int stream_producer_info(lua_State *L)
 {
     struct myco_stream *stream = check_stream(L, 1);
     const char *producer = myco__check_text(L, 2);
-    unsigned timeout_ms = myco__optional_ms(L, 3);
+    unsigned timeout_ms = myco__optional_ms(L, 3, "timeout");
     MYCO_LUA_RETURN_ASYNC(
         L, 4, myco__on_bytes_result, myco_stream_producer_info_async, stream, producer, timeout_ms);
 }
@@ -218,7 +217,7 @@ static int push_stream_page(lua_State *L, const void *payload)
     if (page->status) return myco__push_failure(L, page->status, page->message);
     lua_createtable(L, (int)page->count, 1);
     for (size_t i = 0; i < page->count; i++) {
-        push_record(L, &page->items[i]);
+        (void)push_record(L, &page->items[i]); /* It always pushes one value. */
         lua_rawseti(L, -2, (lua_Integer)i + 1);
     }
     myco__set_integer_field(L, "next", page->next);
@@ -236,15 +235,22 @@ static enum myco_from check_start_position_kind(lua_State *L, int index)
     return (enum myco_from)myco__check_option(L, index, "start", start_names);
 }
 
+/* Reads the time or offset at which reading starts, which are the options `at` and `from`. */
+static uint64_t optional_start(lua_State *L, int index, enum myco_from from)
+{
+    return myco__opt_u64(L, index, from == MYCO_FROM_TIME ? "at" : "from", 0);
+}
+
 /* stream_read(stream, partition, from, at, count, wait_ms, callback): yields a list of messages.
  * The list's field `next` is the next offset. */
 static int stream_read(lua_State *L)
 {
     struct myco_stream *stream = check_stream(L, 1);
-    uint32_t partition = (uint32_t)luaL_checkinteger(L, 2);
+    uint32_t partition = myco__check_u32(L, 2, "partition");
     enum myco_from from = check_start_position_kind(L, 3);
-    uint64_t start = (uint64_t)luaL_optinteger(L, 4, 0);
-    unsigned max_messages = (unsigned)luaL_optinteger(L, 5, 0), wait_ms = myco__optional_ms(L, 6);
+    uint64_t start = optional_start(L, 4, from);
+    unsigned max_messages = myco__optional_limit(L, 5, "count", 0);
+    unsigned wait_ms = myco__optional_ms(L, 6, "wait");
     MYCO_LUA_RETURN_ASYNC(L, 7, on_page, myco_stream_read_async, stream, partition, from, start,
         max_messages, wait_ms);
 }
@@ -253,7 +259,7 @@ static int stream_read(lua_State *L)
 static int stream_info(lua_State *L)
 {
     struct myco_stream *stream = check_stream(L, 1);
-    unsigned timeout_ms = myco__optional_ms(L, 2);
+    unsigned timeout_ms = myco__optional_ms(L, 2, "timeout");
     MYCO_LUA_RETURN_ASYNC(L, 3, myco__on_bytes_result, myco_stream_info_async, stream, timeout_ms);
 }
 
@@ -265,7 +271,7 @@ static int delete_at(lua_State *L, delete_at_fn *function, myco_result_cb on_don
 {
     struct myco_stream *stream = check_stream(L, 1);
     struct myco_position position = check_position(L, 2);
-    unsigned timeout_ms = myco__optional_ms(L, 4);
+    unsigned timeout_ms = myco__optional_ms(L, 4, "timeout");
     MYCO_LUA_RETURN_ASYNC(L, 5, on_done, function, stream, &position, timeout_ms);
 }
 
@@ -286,7 +292,7 @@ static int stream_delete_producer(lua_State *L)
 {
     struct myco_stream *stream = check_stream(L, 1);
     const char *producer = myco__check_text(L, 2);
-    unsigned timeout_ms = myco__optional_ms(L, 3);
+    unsigned timeout_ms = myco__optional_ms(L, 3, "timeout");
     MYCO_LUA_RETURN_ASYNC(L, 4, myco__on_done_result, myco_stream_delete_producer_async, stream,
         producer, timeout_ms);
 }
@@ -304,7 +310,7 @@ static int stream_commit_offset(lua_State *L)
     struct myco_stream *stream = check_stream(L, 1);
     const char *group_name = myco__check_text(L, 2);
     struct myco_position position = check_position(L, 3);
-    unsigned timeout_ms = myco__optional_ms(L, 5);
+    unsigned timeout_ms = myco__optional_ms(L, 5, "timeout");
     MYCO_LUA_RETURN_ASYNC(L, 6, myco__on_done_result, myco_stream_commit_offset_async, stream,
         group_name, &position, timeout_ms);
 }
@@ -314,8 +320,8 @@ static int stream_delete_group(lua_State *L)
 {
     struct myco_stream *stream = check_stream(L, 1);
     const char *group_name = myco__check_text(L, 2);
-    uint32_t partition = (uint32_t)luaL_checkinteger(L, 3);
-    unsigned timeout_ms = myco__optional_ms(L, 4);
+    uint32_t partition = myco__check_u32(L, 3, "partition");
+    unsigned timeout_ms = myco__optional_ms(L, 4, "timeout");
     MYCO_LUA_RETURN_ASYNC(L, 5, myco__on_done_result, myco_stream_delete_group_async, stream,
         group_name, partition, timeout_ms);
 }
@@ -326,9 +332,9 @@ static int stream_delete_owned_group(lua_State *L)
 {
     struct myco_stream *stream = check_stream(L, 1);
     const char *group = myco__check_text(L, 2);
-    uint32_t partition = (uint32_t)luaL_checkinteger(L, 3);
-    uint64_t owner_id = (uint64_t)luaL_checkinteger(L, 4);
-    unsigned timeout_ms = myco__optional_ms(L, 5);
+    uint32_t partition = myco__check_u32(L, 3, "partition");
+    uint64_t owner_id = (uint64_t)myco__check_i64(L, 4, "owner");
+    unsigned timeout_ms = myco__optional_ms(L, 5, "timeout");
     MYCO_LUA_RETURN_ASYNC(L, 6, myco__on_done_result, myco_stream_delete_group_if_async, stream,
         group, partition, owner_id, timeout_ms);
 }
@@ -338,7 +344,8 @@ static const char *const ack_kind_names[] = {"ack", "nack", "extend", "requeue",
 
 static unsigned optional_retry_delay(lua_State *L, int index)
 {
-    return lua_isnoneornil(L, index) ? MYCO_NACK_BACKOFF : (unsigned)luaL_checkinteger(L, index);
+    if (lua_isnoneornil(L, index)) return MYCO_NACK_BACKOFF;
+    return (unsigned)myco__opt_duration(L, index, "after", MYCO_NACK_BACKOFF - 1);
 }
 
 /* stream_ack(stream, group, partition, offset, kind, after_ms or nil, timeout_ms, callback):
@@ -350,7 +357,7 @@ static int stream_ack(lua_State *L)
     struct myco_position position = check_position(L, 3);
     enum myco_ack_kind ack_kind =
         (enum myco_ack_kind)myco__check_option(L, 5, NULL, ack_kind_names);
-    unsigned after_ms = optional_retry_delay(L, 6), timeout_ms = myco__optional_ms(L, 7);
+    unsigned after_ms = optional_retry_delay(L, 6), timeout_ms = myco__optional_ms(L, 7, "timeout");
     MYCO_LUA_RETURN_ASYNC(L, 8, myco__on_done_result, myco_stream_ack_async, stream, group,
         &position, ack_kind, after_ms, timeout_ms);
 }
@@ -361,7 +368,7 @@ static int stream_seek(lua_State *L)
     struct myco_stream *stream = check_stream(L, 1);
     const char *group = myco__check_text(L, 2);
     struct myco_position position = check_position(L, 3);
-    unsigned timeout_ms = myco__optional_ms(L, 5);
+    unsigned timeout_ms = myco__optional_ms(L, 5, "timeout");
     MYCO_LUA_RETURN_ASYNC(
         L, 6, myco__on_done_result, myco_stream_seek_async, stream, group, &position, timeout_ms);
 }
@@ -371,8 +378,8 @@ static int stream_group_info(lua_State *L)
 {
     struct myco_stream *stream = check_stream(L, 1);
     const char *group = myco__opt_text(L, 2, NULL);
-    uint32_t partition = (uint32_t)luaL_checkinteger(L, 3);
-    unsigned timeout_ms = myco__optional_ms(L, 4);
+    uint32_t partition = myco__check_u32(L, 3, "partition");
+    unsigned timeout_ms = myco__optional_ms(L, 4, "timeout");
     MYCO_LUA_RETURN_ASYNC(L, 5, myco__on_bytes_result, myco_stream_group_info_async, stream, group,
         partition, timeout_ms);
 }
@@ -419,16 +426,16 @@ static int stream_query(lua_State *L)
     struct myco_stream *stream = check_stream(L, 1);
     int verb_index = myco__check_option(L, 2, NULL, verbs);
     struct myco_stream_query query = {.size = sizeof query,
-        .partition = (uint32_t)luaL_optinteger(L, 3, 0),
+        .partition = myco__opt_u32(L, 3, "partition", 0),
         .filter = myco__opt_text(L, 4, NULL),
-        .first = (uint64_t)luaL_optinteger(L, 5, 0),
-        .last = (uint64_t)luaL_optinteger(L, 6, 0),
-        .latest_at = (uint64_t)luaL_optinteger(L, 7, 0),
-        .keep = (uint64_t)luaL_optinteger(L, 8, 0),
-        .count = (unsigned)luaL_optinteger(L, 9, 0),
+        .first = myco__opt_u64(L, 5, "first", 0),
+        .last = myco__opt_u64(L, 6, "last", 0),
+        .latest_at = myco__opt_u64(L, 7, "latest_at", 0),
+        .keep = myco__opt_u64(L, 8, "keep", 0),
+        .count = myco__optional_limit(L, 9, "count", 0),
         .reverse = lua_toboolean(L, 10),
-        .wait_ms = myco__optional_ms(L, 11),
-        .timeout_ms = myco__optional_ms(L, 12)};
+        .wait_ms = myco__optional_ms(L, 11, "wait"),
+        .timeout_ms = myco__optional_ms(L, 12, "timeout")};
     struct myco__callback *callback = myco__callback_new(L, 13);
     int rc = verb_index == 0   ? myco_stream_select_async(stream, &query, on_page, callback)
              : verb_index == 1 ? myco_stream_count_async(stream, &query, on_count_result, callback)
@@ -455,14 +462,6 @@ static void close_consumer(struct myco__resource *resource)
     myco_consumer_close(resource->handle, NULL, NULL); /* Synchronous on the loop thread. */
 }
 
-static uint64_t number_field(lua_State *L, int index, const char *name)
-{
-    lua_getfield(L, index, name);
-    uint64_t number = (uint64_t)luaL_optinteger(L, -1, 0);
-    lua_pop(L, 1);
-    return number;
-}
-
 /* Returns a string field of the table at `index`, borrowed from the table, or NULL if it is nil. */
 static const char *get_string_field(lua_State *L, int index, const char *name)
 {
@@ -470,6 +469,31 @@ static const char *get_string_field(lua_State *L, int index, const char *name)
     const char *text = myco__opt_text(L, -1, NULL);
     lua_pop(L, 1);
     return text;
+}
+
+static unsigned duration_option(lua_State *L, int table, const char *name)
+{
+    return (unsigned)myco__duration_field(L, table, name, name, UINT32_MAX);
+}
+
+static unsigned window_option(lua_State *L, int table, const char *name)
+{
+    return (unsigned)myco__opt_integer_field(L, table, name, 0, ~MYCO_WINDOW_FLAGS_MASK, 0);
+}
+
+/* Reads the list `ack_steps` into a userdata, which stays on the stack. */
+static void check_ack_steps(lua_State *L, int table, struct myco_consume_options *options)
+{
+    lua_getfield(L, table, "ack_steps");
+    size_t count = lua_rawlen(L, -1);
+    unsigned *steps_ms = lua_newuserdatauv(L, count * sizeof *steps_ms, 0);
+    options->ack_steps_ms = steps_ms;
+    while (options->ack_step_count < count) {
+        lua_rawgeti(L, -2, options->ack_step_count + 1);
+        steps_ms[options->ack_step_count++] =
+            (unsigned)myco__opt_duration(L, -1, "ack_steps", UINT32_MAX);
+        lua_pop(L, 1);
+    }
 }
 
 static void check_consume_options(lua_State *L, int index, struct myco_consume_options *options)
@@ -480,28 +504,28 @@ static void check_consume_options(lua_State *L, int index, struct myco_consume_o
     options->from = check_start_position_kind(L, -1);
     lua_getfield(L, index, "order");
     options->order = (enum myco_order)myco__check_option(L, -1, "none", orders);
-    lua_pop(L, 2);
-    options->at = number_field(L, index, "at");
+    lua_getfield(L, index, "at");
+    options->at = optional_start(L, -1, options->from);
+    lua_pop(L, 3);
     options->filter = get_string_field(L, index, "filter");
     options->dead_letters = get_string_field(L, index, "dead_letters");
-    options->attempts = number_field(L, index, "attempts");
-    options->ack_ms = number_field(L, index, "ack_ms");
-    options->backoff_ms = number_field(L, index, "backoff_ms");
-    options->backoff_ms_max = number_field(L, index, "backoff_ms_max");
-    options->in_flight = number_field(L, index, "in_flight");
-    unsigned parallel = number_field(L, index, "parallel");
+    options->attempts =
+        (unsigned)myco__opt_integer_field(L, index, "retries", -1, UINT32_MAX - 1, -1) + 1;
+    options->ack_ms = duration_option(L, index, "ack");
+    options->backoff_ms = duration_option(L, index, "backoff");
+    options->backoff_ms_max = duration_option(L, index, "backoff_max");
+    options->in_flight = window_option(L, index, "in_flight");
+    unsigned parallel = window_option(L, index, "parallel");
     if ((options->in_flight | parallel) <= MYCO_WINDOW_COUNT_MAX)
         options->in_flight |= MYCO_WINDOW_LIMITS_BYTES | parallel << MYCO_WINDOW_COUNT_BITS;
-    options->pending = number_field(L, index, "pending");
-    options->idle_ms = number_field(L, index, "idle_ms");
-    options->relayed = (unsigned)number_field(L, index, "relayed");
-    options->owner = number_field(L, index, "owner");
-    options->latest_at = number_field(L, index, "latest_at");
-    lua_getfield(L, index, "ack_steps_ms"); /* A packed array, which the table keeps alive. */
-    struct myco_slice packed_ack_steps_ms = optional_slice(L, -1);
-    options->ack_steps_ms = packed_ack_steps_ms.data;
-    options->ack_step_count = (unsigned)(packed_ack_steps_ms.size / sizeof(unsigned));
+    lua_getfield(L, index, "pending");
+    options->pending = myco__optional_limit(L, -1, "pending", 0);
     lua_pop(L, 1);
+    options->idle_ms = duration_option(L, index, "idle");
+    options->relayed = myco__boolean_field(L, index, "relayed");
+    options->owner = (uint64_t)myco__opt_integer_field(L, index, "owner", INT64_MIN, INT64_MAX, 0);
+    options->latest_at = myco__u64_field(L, index, "latest_at");
+    check_ack_steps(L, index, options);
 }
 
 /* consume(node, stream, group or nil, options, function(msg) or nil, callback): returns a consumer
@@ -528,7 +552,8 @@ static int stream_consume(lua_State *L)
 static int stream_fetch(lua_State *L)
 {
     struct myco__resource *resource = myco__check_resource(L, 1);
-    unsigned max_messages = (unsigned)luaL_optinteger(L, 2, 1), wait_ms = myco__optional_ms(L, 3);
+    unsigned max_messages = myco__optional_limit(L, 2, "count", 1);
+    unsigned wait_ms = myco__optional_ms(L, 3, "wait");
     if (!resource || resource->release != close_consumer)
         return myco__push_failure(L, MYCO_ECLOSED, "the stream consumer is closed");
     MYCO_LUA_RETURN_ASYNC(L, 4, on_page, myco_fetch_async, resource->handle, max_messages, wait_ms);

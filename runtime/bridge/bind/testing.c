@@ -13,7 +13,7 @@ struct myco_test *myco__check_test(lua_State *L, int index)
 
 static unsigned check_index(lua_State *L, int index)
 {
-    return (unsigned)luaL_checkinteger(L, index) - 1;
+    return (unsigned)myco__check_integer(L, index, "the index of a node", 1, UINT32_MAX) - 1;
 }
 
 /* test_close(test) */
@@ -31,9 +31,9 @@ static int test_open(lua_State *L)
 {
     struct myco_err err = {0};
     struct myco_test_options options = MYCO_TEST_OPTIONS_INIT;
-    options.nodes = (unsigned)luaL_checkinteger(L, 1);
+    options.nodes = myco__check_u32(L, 1, "nodes");
     options.store = (unsigned)lua_toboolean(L, 2);
-    options.timeout_ms = myco__optional_ms(L, 3);
+    options.timeout_ms = myco__optional_ms(L, 3, "timeout");
     struct myco_test **test = myco__new_userdata(L, sizeof *test, TEST_TYPE, test_close);
     return myco_test_open(test, &options, &err) ? myco__push_err(L, &err) : 1;
 }
@@ -49,7 +49,7 @@ static int test_time_ms(lua_State *L)
 static int test_step(lua_State *L)
 {
     struct myco_err err = {0};
-    int rc = myco_test_step(myco__check_test(L, 1), (uint64_t)luaL_checkinteger(L, 2), &err);
+    int rc = myco_test_step(myco__check_test(L, 1), myco__check_u64(L, 2, "the time"), &err);
     if (rc < 0) return myco__push_err(L, &err);
     lua_pushinteger(L, rc);
     return 1;

@@ -54,13 +54,13 @@ static int listen_pipe(lua_State *L)
 /* check_pipe_owner(handle): returns true unless the pipe belongs to another user. */
 static int check_pipe_owner(lua_State *L)
 {
-    return myco__push_uv_status(L, myco_os_pipe_check_owner((intptr_t)luaL_checkinteger(L, 1)));
+    return myco__push_uv_status(L, myco_os_pipe_check_owner(myco__check_int(L, 1, "the handle")));
 }
 
 /* make_private(fd or path): makes a file or directory accessible only to its owner. */
 static int make_private(lua_State *L)
 {
-    errno = lua_isinteger(L, 1) ? -myco_os_file_make_private((int)lua_tointeger(L, 1))
+    errno = lua_isinteger(L, 1) ? -myco_os_file_make_private(myco__check_int(L, 1, "fd"))
                                 : -myco_os_path_make_private(myco__check_text(L, 1));
     return luaL_fileresult(L, errno == 0, NULL);
 }

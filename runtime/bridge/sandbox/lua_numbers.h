@@ -1,8 +1,7 @@
-/* Converts Lua numbers to C integers without truncation. Every number from Lua passes
- * myco__check_integer(), which raises an error such as "window must be an integer from 0 to
- * 4294967295, but is -1". `name` is the name that the Lua programmer wrote, and ranges are inclusive.
- * As in lauxlib, 3.0 and "3" are integers, and 3.5, NaN and infinity are not.
- * Everything is inline, so native modules need not link against the library to use it. */
+/* Converts Lua numbers to C integers without truncation. A value that does not fit raises an error
+ * such as "count must be an integer from 0 to 4294967295, but is -1". `name` is the name that the Lua
+ * programmer wrote, and ranges are inclusive. As in lauxlib, 3.0 and "3" are integers, and 3.5, NaN
+ * and infinity are not. Everything is inline, so native modules need not link against the library. */
 #pragma once
 
 #include <lauxlib.h>
@@ -14,16 +13,28 @@
 /* The largest size that both Lua and C can represent */
 #define MYCO_LUA_SIZE_MAX ((lua_Integer)(SIZE_MAX < INT64_MAX ? SIZE_MAX : INT64_MAX))
 
-/* Raises the error for the value at `index`. It is separate to keep the conversions small. */
-static inline _Noreturn __attribute__((cold)) void myco__raise_integer_error(
-    lua_State *L, int index, const char *name, lua_Integer min, lua_Integer max)
+/* Raises the error for the value at `index`. The error points to the program's call of the library,
+ * except in a Lua state without the library, where it points to the direct caller. */
+static inline _Noreturn __attribute__((cold)) void myco__raise_range_error(
+    lua_State *L, int index, const char *name, lua_Integer min, lua_Integer max, const char *format)
 {
-    const char *actual = lua_isnoneornil(L, index) ? "missing"
-                         : lua_isnumber(L, index)
-                             ? luaL_tolstring(L, index, NULL)
-                             : lua_pushfstring(L, "a %s", luaL_typename(L, index));
-    luaL_error(L, "%s must be an integer from %I to %I, but is %s", name, min, max, actual);
-    abort(); /* luaL_error() does not return, but is not declared so. */
+    luaL_checkstack(L, 6, name);
+    const char *actual = "missing";
+    if (lua_isnumber(L, index))
+        actual = luaL_tolstring(L, index, NULL);
+    else if (!lua_isnoneornil(L, index))
+        actual = lua_pushfstring(L, "a %s", luaL_typename(L, index));
+    int level = 1;
+    luaL_getsubtable(L, LUA_REGISTRYINDEX, LUA_LOADED_TABLE);
+    if (lua_getfield(L, -1, "mycorrizal.util.call_site") == LUA_TFUNCTION) {
+        lua_call(L, 0, 2);
+        level = (int)lua_tointeger(L, -1) - 1; /* For luaL_where(), this function is level 0. */
+    }
+    luaL_where(L, level);
+    lua_pushfstring(L, format, name, min, max, actual);
+    lua_concat(L, 2);
+    lua_error(L);
+    abort(); /* lua_error() does not return, but is not declared so. */
 }
 
 /* Returns the integer at `index`, or raises an error if it is not in the range. */
@@ -33,7 +44,8 @@ static inline lua_Integer myco__check_integer(
     int is_integer;
     lua_Integer value = lua_tointegerx(L, index, &is_integer);
     if (!is_integer || value < min || value > max)
-        myco__raise_integer_error(L, index, name, min, max);
+        myco__raise_range_error(
+            L, index, name, min, max, "%s must be an integer from %I to %I, but is %s");
     return value;
 }
 
@@ -61,6 +73,19 @@ static inline lua_Integer myco__opt_integer_field(lua_State *L, int table, const
     lua_Integer value = myco__opt_integer(L, -1, name, min, max, fallback);
     lua_pop(L, 1);
     return value;
+}
+
+/* Returns a duration in milliseconds, or 0 for nil. A fraction is dropped, but a positive duration
+ * never becomes 0, which would select a default. `max_ms` must be less than 2^53. */
+static inline uint64_t myco__opt_duration(
+    lua_State *L, int index, const char *name, lua_Integer max_ms)
+{
+    int is_number;
+    lua_Number ms = lua_tonumberx(L, index, &is_number);
+    if (is_number ? !(ms >= 0 && ms <= (lua_Number)max_ms) : !lua_isnoneornil(L, index))
+        myco__raise_range_error(
+            L, index, name, 0, max_ms, "%s must be from %I to %I ms, but is %s ms");
+    return ms > 0 && ms < 1 ? 1 : (uint64_t)ms;
 }
 
 /* The remaining functions accept every value of their C type that Lua can represent, so their

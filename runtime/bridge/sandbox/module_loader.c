@@ -42,7 +42,8 @@ void *myco_module_symbol(const char *name, const char *symbol, struct myco_err *
     void *address = find_builtin(name, symbol);
     if (address != NULL) return address;
     if (!myco_module_path(name, path)) {
-        myco_missing_module_error(name, err);
+        /* The caller finds the code in `err`. */
+        (void)myco_missing_module_error(name, err);
         return NULL;
     }
     void *library = myco_os_library_open(path, error, sizeof error);

@@ -7,6 +7,7 @@
 #include <msgpack.h>
 
 #include "base/utf8.h"
+#include "sandbox/lua_numbers.h"
 #include "sandbox/lua_values.h"
 
 struct budget {
@@ -410,8 +411,7 @@ static int lua_unpack(lua_State *L)
 {
     size_t input_size;
     const char *error, *bytes = luaL_checklstring(L, 1, &input_size);
-    lua_Integer position = luaL_optinteger(L, 2, 1);
-    luaL_argcheck(L, position >= 1 && (lua_Unsigned)position <= input_size + 1, 2, "out of range");
+    lua_Integer position = myco__opt_integer(L, 2, "position", 1, (lua_Integer)input_size + 1, 1);
     size_t offset = (size_t)position - 1;
     size_t consumed_size =
         myco__msgpack_push(L, myco_bytes(bytes + offset, input_size - offset), &error);

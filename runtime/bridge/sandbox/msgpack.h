@@ -14,6 +14,7 @@
 #include <lua.h>
 
 #include "base/buf.h"
+#include "platform/optional_result.h"
 
 /* The metatable of an empty table that is a map, not an array. */
 #define MYCO_LUA_MAP_METATABLE "mycorrizal.map"
@@ -55,4 +56,5 @@ bool myco__push_sorted_keys(lua_State *L, int index, size_t *count);
 size_t myco__count_keys(lua_State *L, int index); /* `index` must be positive. */
 bool myco__is_marked_as_map(lua_State *L, int index);
 
-int myco__open_msgpack(lua_State *L); /* Opens the module mycorrizal.msgpack. */
+/* Pushes the module mycorrizal.msgpack, and always returns 1. */
+MYCO_OPTIONAL_RESULT int myco__open_msgpack(lua_State *L);

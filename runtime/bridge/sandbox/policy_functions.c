@@ -7,6 +7,7 @@
 #include <math.h>
 
 #include "base/hash.h"
+#include "sandbox/lua_numbers.h"
 #include "sandbox/lua_values.h"
 #include "sandbox/msgpack.h"
 #include "sandbox/rendezvous.h"
@@ -217,7 +218,7 @@ static int bounded_rep(lua_State *L)
 {
     size_t size, separator;
     luaL_checklstring(L, 1, &size);
-    lua_Integer times = luaL_checkinteger(L, 2);
+    lua_Integer times = myco__check_i64(L, 2, "the count");
     luaL_optlstring(L, 3, "", &separator);
     if (times > 0 && (double)times * (double)(size + separator) > MYCO_SANDBOX_STRING_MAX)
         return luaL_error(L, "string.rep: the result is longer than 16 KiB");
@@ -227,7 +228,8 @@ static int bounded_rep(lua_State *L)
 static int bounded_string_byte(lua_State *L)
 {
     luaL_checkstring(L, 1);
-    lua_Integer from = luaL_optinteger(L, 2, 1), to = luaL_optinteger(L, 3, from);
+    lua_Integer from = myco__opt_i64(L, 2, "the start", 1),
+                to = myco__opt_i64(L, 3, "the end", from);
     if (from > 0 && to >= from && to - from < UNPACK_VALUES_MAX) return call_original(L);
     if (from == to || (from < 0 && to < 0 && to - from < UNPACK_VALUES_MAX))
         return call_original(L);
@@ -251,8 +253,8 @@ static int bounded_table_insert(lua_State *L)
 static double table_range_length(lua_State *L, int first)
 {
     luaL_checktype(L, 1, LUA_TTABLE);
-    lua_Integer from = luaL_optinteger(L, first, 1);
-    lua_Integer to = luaL_optinteger(L, first + 1, (lua_Integer)lua_rawlen(L, 1));
+    lua_Integer from = myco__opt_i64(L, first, "the start", 1);
+    lua_Integer to = myco__opt_i64(L, first + 1, "the end", (lua_Integer)lua_rawlen(L, 1));
     return to < from ? 0 : (double)to - (double)from + 1;
 }
 
@@ -263,7 +265,8 @@ static int bounded_concat(lua_State *L)
     double item_count = table_range_length(L, 3);
     luaL_optlstring(L, 2, "", &separator);
     myco__sandbox_charge(L, 2 * item_count + 1);
-    for (lua_Integer i = 0, from = luaL_optinteger(L, 3, 1); i < (lua_Integer)item_count; i++) {
+    for (lua_Integer i = 0, from = myco__opt_i64(L, 3, "the start", 1); i < (lua_Integer)item_count;
+         i++) {
         if (lua_geti(L, 1, from + i) == LUA_TSTRING) size += lua_rawlen(L, -1) + separator;
         lua_pop(L, 1);
         if (size > MYCO_SANDBOX_STRING_MAX + separator)
@@ -287,7 +290,8 @@ static int sandbox_hash(lua_State *L)
     size_t text_size;
     const char *text = luaL_checklstring(L, 1, &text_size);
     uint64_t value = myco_hash(text, text_size);
-    if (!lua_isnoneornil(L, 2)) value = myco_hash_mix(value, (uint64_t)luaL_checkinteger(L, 2));
+    if (!lua_isnoneornil(L, 2))
+        value = myco_hash_mix(value, (uint64_t)myco__check_i64(L, 2, "the seed"));
     lua_pushinteger(L, (lua_Integer)value);
     return 1;
 }
@@ -350,7 +354,7 @@ static lua_Integer find_best_member(lua_State *L, lua_Integer members)
 static int pick_members(lua_State *L)
 {
     luaL_checktype(L, PICK_MEMBERS, LUA_TTABLE);
-    lua_Integer count = luaL_checkinteger(L, PICK_COUNT),
+    lua_Integer count = myco__check_i64(L, PICK_COUNT, "count"),
                 members = (lua_Integer)lua_rawlen(L, PICK_MEMBERS);
     luaL_optstring(L, PICK_LABEL, NULL);
     if (!lua_isnoneornil(L, PICK_SCORES)) luaL_checktype(L, PICK_SCORES, LUA_TTABLE);

@@ -11,6 +11,7 @@
 
 #include "base/hash.h"
 #include "consensus/state/state.h"
+#include "sandbox/lua_numbers.h"
 #include "sandbox/sandbox.h"
 
 #define CHOSEN_NODES_MAX        32
@@ -158,9 +159,8 @@ int myco__sandbox_rendezvous(lua_State *L)
 {
     luaL_checktype(L, SLOT_INPUT, LUA_TTABLE);
     luaL_checktype(L, SLOT_MEMBERS, LUA_TTABLE);
-    lua_Integer count = luaL_checkinteger(L, SLOT_COUNT);
-    luaL_argcheck(L, count >= 1 && count <= CHOSEN_NODES_MAX, SLOT_COUNT,
-        "the number of members to choose must be between 1 and 32");
+    lua_Integer count =
+        myco__check_integer(L, SLOT_COUNT, "the number of members to choose", 1, CHOSEN_NODES_MAX);
     luaL_optstring(L, SLOT_LABEL, NULL);
     if (!lua_isnoneornil(L, SLOT_WEIGHTS)) luaL_checktype(L, SLOT_WEIGHTS, LUA_TTABLE);
     lua_settop(L, SLOT_WEIGHTS);

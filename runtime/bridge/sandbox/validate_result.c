@@ -144,7 +144,8 @@ static void check_field_range(
     lua_pop(L, 1);
 }
 
-static bool check_optional_range(
+/* Raises an error for an invalid field. Returns whether the field is set. */
+MYCO_OPTIONAL_RESULT static bool check_optional_range(
     lua_State *L, int result, const char *field, lua_Integer low, lua_Integer high)
 {
     lua_getfield(L, result, field);

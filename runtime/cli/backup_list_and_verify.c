@@ -413,7 +413,8 @@ static int verify_backup(struct backup_command *backup, struct myco_err *err)
     if (rc == 0) {
         check_all_uploaded(backup, &manifest);
         check_used_objects(backup, &manifest);
-        backup_read_segments(&backup->store, &manifest, check_segment, backup);
+        /* check_segment() counts each failure, and never stops the scan. */
+        (void)backup_read_segments(&backup->store, &manifest, check_segment, backup);
         print_verdict(backup, &manifest);
         if (!has_all_shards_uploaded(&manifest))
             rc = myco_err(err, MYCO_ECORRUPT,

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/addr.h"
+#include "base/assert.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "env/wakeup.h"
@@ -131,7 +132,8 @@ int backup_store_open(
     if (rc == 0) rc = myco_loop_open(&store->loop, err);
     if (rc) return rc;
     store->has_loop = true;
-    myco_addr_parse(&loopback, "127.0.0.1:0", NULL);
+    rc = myco_addr_parse(&loopback, "127.0.0.1:0", NULL);
+    MYCO_ASSERT(rc == 0);
     rc = myco_uv_env_open(
         &store->env, &store->loop, &loopback, &bound, &store->log, &store->metrics, err);
     if (rc == 0)

@@ -137,6 +137,12 @@ void get_node_name(const char *given_name, char *name, size_t size)
     myco_text_copy(name, size, given_name);
 }
 
+static int check_name_length(const char *name, struct myco_err *err)
+{
+    if (!name || strlen(name) <= MYCO_CA_NAME_MAX) return 0;
+    return myco_err(err, MYCO_EINVAL, "--name is longer than %d characters", MYCO_CA_NAME_MAX);
+}
+
 static int init_command(int argc, char **argv, struct myco_err *err)
 {
     struct init_options options = {0};
@@ -147,7 +153,7 @@ static int init_command(int argc, char **argv, struct myco_err *err)
         get_node_name(options.name, name, sizeof name);
         snprintf(default_dir, sizeof default_dir, "%s.tls", name);
         const char *target_dir = options.dir ? options.dir : default_dir;
-        if (generate_credentials(&credentials, name, err) ||
+        if (check_name_length(options.name, err) || generate_credentials(&credentials, name, err) ||
             write_credential_files(&credentials, target_dir, err))
             status = myco_perror(err);
         else

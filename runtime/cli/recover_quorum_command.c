@@ -9,6 +9,7 @@
 #include <string.h>
 #include <uv.h>
 
+#include "base/assert.h"
 #include "base/err.h"
 #include "base/json.h"
 #include "base/mem.h"
@@ -360,7 +361,8 @@ static int recover_command(int argc, char **argv, struct myco_err *err)
     int rc = parse_arguments(recover, argc, argv, err);
     if (rc == 0) rc = myco_loop_open(&recover->loop, err);
     if (rc == 0) {
-        myco_addr_parse(&loopback, "127.0.0.1:0", NULL);
+        rc = myco_addr_parse(&loopback, "127.0.0.1:0", NULL);
+        MYCO_ASSERT(rc == 0);
         rc = myco_os_check_access(recover->data_dir, MYCO_OS_READ | MYCO_OS_WRITE);
         if (rc) rc = myco_err(err, MYCO_ENOTFOUND, "%s", strerror(-rc));
         if (rc == 0)

@@ -136,7 +136,8 @@ static int verify_restored_segments(
     struct backup_store *store, const struct myco_manifest *manifest, struct myco_err *err)
 {
     unsigned damaged_count = 0;
-    backup_read_segments(store, manifest, report_damaged_segment, &damaged_count);
+    /* The callback counts each failure, and never stops the scan. */
+    (void)backup_read_segments(store, manifest, report_damaged_segment, &damaged_count);
     if (!damaged_count) return 0;
     return myco_err(err, MYCO_ECORRUPT,
         "the backup was restored, but %u stream segments are damaged or missing. Restore another "

@@ -73,7 +73,8 @@ extern "C" {
  * does not exist, the status is MYCO_ENOTFOUND.
  *
  * Call this function only on the event-loop thread. On any other thread, the call fails with
- * MYCO_EBUSY. `cb` may run before this function returns. */
+ * MYCO_EBUSY. With MYCO_REDIS_READS or MYCO_REDIS_INLINE, `cb` may receive a successful result
+ * before this function returns. It never receives a failure before then. */
 MYCO_API int myco_redis(struct myco_septum *septum, struct myco_slice commands, unsigned flags,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 
@@ -81,7 +82,7 @@ MYCO_API int myco_redis(struct myco_septum *septum, struct myco_slice commands, 
  * handles keep referring to the same data. Fails with MYCO_EINVAL if the septa have different
  * options or a write-behind writer, and with MYCO_ENOTFOUND if one does not exist. If `timeout_ms`
  * is 0, the node's default timeout applies. Call this function only on the event-loop thread. On
- * any other thread, it fails with MYCO_EBUSY. `cb` may run before this function returns. */
+ * any other thread, it fails with MYCO_EBUSY. */
 MYCO_API int myco_redis_swap(struct myco *node, const char *first, const char *second,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 

@@ -24,7 +24,7 @@ static void apply_gossip_key_file(struct myco *node, const struct myco_keys *key
 {
     bool is_current;
     if (!core_keys_are_confirmed(node->core))
-        core_learn_gossip_keys(node->core, keys, false);
+        (void)core_learn_gossip_keys(node->core, keys, false); /* They need not be new. */
     else if (node->security.key_file_error.code)
         node_save_gossip_keys(core_keys_get(node->core, &is_current), node);
 }

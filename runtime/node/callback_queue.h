@@ -93,6 +93,9 @@ void node_queue_serve_close(struct myco *node);
  * limit for results. Arguments with less than 4 KiB always fit. */
 bool node_queue_push(
     struct node_handle *handle, const struct node_entry_kind *kind, void *arguments);
+/* Like node_queue_push(), for arguments that always fit. */
+void node_queue_push_small(
+    struct node_handle *handle, const struct node_entry_kind *kind, void *arguments);
 /* Returns whether the handle has so many entries that its source must pause or drop. */
 bool node_queue_has_backlog(struct node_handle *handle);
 size_t node_queue_entry_count(struct node_handle *handle); /* Without one that is being delivered */

@@ -38,8 +38,8 @@ static int remove_entry(const char *name, void *parent)
 void node_remove_tree(char *path)
 {
     if (myco_os_remove(path) == 0) return;
-    myco_os_list(path, remove_entry, path);
-    myco_os_remove(path);
+    (void)myco_os_list(path, remove_entry, path); /* What cannot be listed remains. */
+    (void)myco_os_remove(path);                   /* A remnant only wastes space. */
 }
 
 int node_data_open_disk(struct myco *node, struct myco_err *err)
@@ -80,7 +80,9 @@ static int warn_if_data_directory(const char *name, void *data)
 static void warn_if_host_renamed(struct myco *node)
 {
     bool is_named = (node->options.name && *node->options.name) || node->options.data;
-    if (!is_named && !has_node_data(node->data)) myco_os_list(".", warn_if_data_directory, node);
+    /* The warning is optional. */
+    if (!is_named && !has_node_data(node->data))
+        (void)myco_os_list(".", warn_if_data_directory, node);
 }
 
 static void resolve_data_dir(struct myco *node)

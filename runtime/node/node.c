@@ -410,9 +410,9 @@ static void *close_in_background(void *data)
     myco_free(data);
     stop_and_join(closing.node, NULL);
     node_handles_mark_closed(closing.node, closing.queue);
-    myco_close_status(closing.node, &err);
+    int rc = myco_close_status(closing.node, &err);
     myco_unref(closing.node);
-    if (closing.done) closing.done(&(struct myco_result){err.code, err.message}, closing.data);
+    if (closing.done) closing.done(&(struct myco_result){rc, err.message}, closing.data);
     return NULL;
 }
 

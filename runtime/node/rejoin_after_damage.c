@@ -96,7 +96,7 @@ static int move_if_unrelated(const char *name, void *data)
     if (!is_node_data_file(name) &&
         snprintf(from, sizeof from, "%s/%s", move->from, name) < MYCO_OS_PATH_MAX &&
         snprintf(to, sizeof to, "%s/%s", move->to, name) < MYCO_OS_PATH_MAX)
-        myco_os_rename(from, to, 0);
+        (void)myco_os_rename(from, to, 0); /* Otherwise it stays in a directory that is retained. */
     return 0;
 }
 
@@ -104,7 +104,8 @@ static int move_if_unrelated(const char *name, void *data)
  * so that they keep their paths after the directories are swapped. */
 static void move_unrelated_files(const char *from, const char *to)
 {
-    myco_os_list(from, move_if_unrelated, &(struct file_move){from, to});
+    /* Files that cannot be listed stay in a directory that is retained. */
+    (void)myco_os_list(from, move_if_unrelated, &(struct file_move){from, to});
 }
 
 static int swap_directories(const char *data_dir, const char *rejoin_dir, const char *corrupt_path)
@@ -114,7 +115,8 @@ static int swap_directories(const char *data_dir, const char *rejoin_dir, const 
     if (result == 0) {
         result = myco_os_rename(rejoin_dir, data_dir, 0);
         if (result == 0) return 0;
-        myco_os_rename(corrupt_path, data_dir, 0);
+        /* If this fails too, node_data_finish_renaming() completes the swap at the next start. */
+        (void)myco_os_rename(corrupt_path, data_dir, 0);
     }
     move_unrelated_files(rejoin_dir, data_dir);
     return result;
@@ -138,12 +140,19 @@ void node_data_finish_renaming(struct myco *node)
     char *rejoin_dir = node_path_with_suffix(node->data, ".anew");
     char *marker = node_path_with_suffix(rejoin_dir, "/" ADMITTED_MARKER);
     char *corrupt_path = new_corrupt_path(node->data);
-    if (myco_os_check_access(node->data, 0) == -ENOENT) /* A crash came between the renames. */
-        myco_os_rename(rejoin_dir, node->data, 0);
-    else if (myco_os_check_access(marker, 0) == 0 &&
-             swap_directories(node->data, rejoin_dir, corrupt_path) == 0)
-        MYCO_INFO(&node->log, "hypha", "moved the corrupted data directory aside", "data=%s old=%s",
-            node->data, corrupt_path);
+    int result = 0;
+    if (myco_os_check_access(node->data, 0) == -ENOENT) { /* A crash came between the renames. */
+        if (myco_os_check_access(rejoin_dir, 0) == 0)
+            result = myco_os_rename(rejoin_dir, node->data, 0);
+    } else if (myco_os_check_access(marker, 0) == 0) {
+        result = swap_directories(node->data, rejoin_dir, corrupt_path);
+        if (result == 0)
+            MYCO_INFO(&node->log, "hypha", "moved the corrupted data directory aside",
+                "data=%s old=%s", node->data, corrupt_path);
+    }
+    if (result < 0)
+        MYCO_ERROR(&node->log, "hypha", "cannot rename the new data directory of a rejoin",
+            "data=%s new=%s error=\"%s\"", node->data, rejoin_dir, strerror(-result));
     myco_free(corrupt_path);
     myco_free(marker);
     myco_free(rejoin_dir);
@@ -152,7 +161,7 @@ void node_data_finish_renaming(struct myco *node)
 static void postpone_swap(struct myco *node, int error)
 {
     /* Without the marker, the next start finds the corruption again, and resumes this rejoin. */
-    node->disk->ops->put_blocking(node->disk, ADMITTED_MARKER, myco_str(""), 0);
+    (void)node->disk->ops->put_blocking(node->disk, ADMITTED_MARKER, myco_str(""), 0);
     MYCO_ERROR(&node->log, "hypha",
         "cannot move the corrupted data directory aside: this node continues in the new "
         "directory, and retries at its next start",

@@ -60,7 +60,7 @@ static int write_atomically(const char *directory, const char *name, const char 
     if (result == 0) result = myco_os_file_sync_all(fd);
     myco_os_file_close(fd);
     if (result == 0) result = myco_os_rename(temp_path, path, flags);
-    if (result < 0) myco_os_remove(temp_path);
+    if (result < 0) (void)myco_os_remove(temp_path); /* The first error is reported. */
     if (result == 0) result = myco_os_sync_names(directory);
     if (result == -EEXIST) return myco_err(err, MYCO_EEXISTS, "%s already exists", path);
     return result ? myco_err_sys(err, -result, "cannot write %s", path) : 0;

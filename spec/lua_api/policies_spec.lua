@@ -54,6 +54,12 @@ describe("policies of a cluster", function()
     return all[#all]
   end
 
+  it("are refused if their name would be truncated", function()
+    local _, message, code = node.nodosum:apply_policy("persistence", ("n"):rep(64), GOOD)
+    assert.equal("EINVAL", code)
+    assert.matches("name is longer than 63 characters", message)
+  end)
+
   it("have a history: who, when and why; and any version comes back", function()
     local source = SOURCE:format("queue", "weights", "return {}", "{ queue = 'q', here = 'x', members = {} }")
     local first = assert(node.nodosum:apply_policy("queue", "a", source, { author = "ann", reason = "calm" }))

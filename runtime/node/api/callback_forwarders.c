@@ -21,7 +21,7 @@ void node_forward_result(const struct myco_result *result, void *data)
     struct myco_result copy = *result;
     if (!call->dropped_count && node_queue_push(call, &kind, &copy)) return;
     copy = (struct myco_result){result->status ? result->status : MYCO_EUNKNOWN, NO_SPACE};
-    node_queue_push(call, &kind, &copy);
+    node_queue_push_small(call, &kind, &copy);
 }
 
 struct results {
@@ -50,7 +50,7 @@ void node_forward_results(const struct myco_result *results, size_t count, void 
     static const struct node_entry_kind kind = {
         sizeof(struct results), deliver_results, copy_results, .ends_call = true};
     if (!node_queue_push(call, &kind, &(struct results){results, count}))
-        node_queue_push(call, &kind, &(struct results){0});
+        node_queue_push_small(call, &kind, &(struct results){0});
 }
 
 static void deliver_page(struct node_handle *call, void *page)
@@ -64,7 +64,7 @@ void node_forward_page(const struct myco_page *page, void *call)
         sizeof *page, deliver_page, node_copy_page, .ends_call = true};
     struct myco_page copy = *page;
     if (!node_queue_push(call, &kind, &copy))
-        node_queue_push(call, &kind, &(struct myco_page){MYCO_ENOMEM, NO_SPACE});
+        node_queue_push_small(call, &kind, &(struct myco_page){MYCO_ENOMEM, NO_SPACE});
 }
 
 static void deliver_stream_page(struct node_handle *call, void *page)
@@ -78,7 +78,7 @@ void node_forward_stream_page(const struct myco_stream_page *page, void *call)
         sizeof *page, deliver_stream_page, node_copy_stream_page, .ends_call = true};
     struct myco_stream_page copy = *page;
     if (!node_queue_push(call, &kind, &copy))
-        node_queue_push(call, &kind, &(struct myco_stream_page){MYCO_ENOMEM, NO_SPACE});
+        node_queue_push_small(call, &kind, &(struct myco_stream_page){MYCO_ENOMEM, NO_SPACE});
 }
 
 /* A septum, stream or job, which the node owns. */
@@ -103,7 +103,7 @@ void node_forward_septum(struct myco_septum *septum, int status, const char *mes
 {
     static const struct node_entry_kind kind = {
         sizeof(struct object), deliver_septum, copy_object, .ends_call = true};
-    node_queue_push(call, &kind, &(struct object){septum, status, message});
+    node_queue_push_small(call, &kind, &(struct object){septum, status, message});
 }
 
 static void deliver_stream(struct node_handle *call, void *arguments)
@@ -116,7 +116,7 @@ void node_forward_stream(struct myco_stream *stream, int status, const char *mes
 {
     static const struct node_entry_kind kind = {
         sizeof(struct object), deliver_stream, copy_object, .ends_call = true};
-    node_queue_push(call, &kind, &(struct object){stream, status, message});
+    node_queue_push_small(call, &kind, &(struct object){stream, status, message});
 }
 
 static void deliver_job(struct node_handle *call, void *arguments)
@@ -128,14 +128,15 @@ static void deliver_job(struct node_handle *call, void *arguments)
 static void release_job(void *arguments)
 {
     const struct object *job = arguments;
-    if (job->pointer) myco_job_finish_async(job->pointer, MYCO_JOB_RELEASE, NULL, NULL, NULL);
+    /* This fails only if the node is closing or has stopped, and the job then runs again anyway. */
+    if (job->pointer) (void)myco_job_finish_async(job->pointer, MYCO_JOB_RELEASE, NULL, NULL, NULL);
 }
 
 void node_forward_job(const struct myco_job *job, int status, const char *message, void *call)
 {
     static const struct node_entry_kind kind = {
         sizeof(struct object), deliver_job, copy_object, release_job, .ends_call = true};
-    node_queue_push(call, &kind, &(struct object){(void *)(uintptr_t)job, status, message});
+    node_queue_push_small(call, &kind, &(struct object){(void *)(uintptr_t)job, status, message});
 }
 
 /* ── Messages ── */
@@ -151,7 +152,8 @@ static void deliver_message(struct node_handle *handle, void *arguments)
 {
     const struct message *message = arguments;
     message->cb(&message->msg, message->data);
-    if (message->ack) node_handle_run((struct node_handle_task){handle, message->ack, 1});
+    /* This fails only if the node has closed, which delivers no more messages. */
+    if (message->ack) (void)node_handle_run((struct node_handle_task){handle, message->ack, 1});
 }
 
 bool node_queue_message(struct node_handle *handle, const struct myco_msg *msg, myco_msg_cb cb,
@@ -198,7 +200,7 @@ void node_forward_election(const struct myco_election_state *state, void *handle
     static const struct node_entry_kind kind = {
         sizeof *state, deliver_election, copy_election, .is_state = true};
     struct myco_election_state copy = *state;
-    node_queue_push(handle, &kind, &copy);
+    node_queue_push_small(handle, &kind, &copy);
 }
 
 static void copy_lock(struct node_copier *copier, void *value)
@@ -219,7 +221,7 @@ void node_forward_lock(const struct myco_lock_state *state, void *handle)
 {
     static const struct node_entry_kind kind = {sizeof *state, deliver_lock, copy_lock};
     struct myco_lock_state copy = *state;
-    node_queue_push(handle, &kind, &copy);
+    node_queue_push_small(handle, &kind, &copy);
 }
 
 static void copy_leadership(struct node_copier *copier, void *value)
@@ -240,7 +242,7 @@ void node_forward_leadership(const struct myco_leadership *leadership, void *han
     static const struct node_entry_kind kind = {
         sizeof *leadership, deliver_leadership, copy_leadership, .is_state = true};
     struct myco_leadership copy = *leadership;
-    node_queue_push(handle, &kind, &copy);
+    node_queue_push_small(handle, &kind, &copy);
 }
 
 static void copy_failure(struct node_copier *copier, void *value)
@@ -260,7 +262,7 @@ void node_forward_failure(const struct myco_failure *failure, void *handle)
     static const struct node_entry_kind kind = {
         sizeof *failure, deliver_failure, copy_failure, .is_state = true};
     struct myco_failure copy = *failure;
-    node_queue_push(handle, &kind, &copy);
+    node_queue_push_small(handle, &kind, &copy);
 }
 
 /* ── Events and log lines ── */
@@ -284,7 +286,8 @@ void node_forward_event(const struct myco_event *event, void *handle)
 {
     static const struct node_entry_kind kind = {sizeof *event, deliver_event, copy_event};
     struct myco_event copy = *event;
-    if (!node_queue_has_backlog(handle)) node_queue_push(handle, &kind, &copy);
+    /* An event that does not fit in memory is dropped too. */
+    if (!node_queue_has_backlog(handle)) (void)node_queue_push(handle, &kind, &copy);
 }
 
 struct log_line {

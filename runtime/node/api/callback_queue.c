@@ -1,5 +1,6 @@
 /* The queue of callbacks for a host's thread: see node/callback_queue.h. Nobody holds its mutex
  * during a callback or a copy, so the event loop never waits for the host. */
+#include "base/assert.h"
 #include "base/mem.h"
 #include "node/call.h"
 #include "platform/clock.h"
@@ -226,6 +227,13 @@ bool node_queue_push(
     node_queue_unref(queue);
     if (discarded) finish_entry(discarded, false);
     return true;
+}
+
+void node_queue_push_small(
+    struct node_handle *handle, const struct node_entry_kind *kind, void *arguments)
+{
+    bool is_queued = node_queue_push(handle, kind, arguments);
+    MYCO_ASSERT(is_queued);
 }
 
 void node_queue_wait_for_callback(struct node_handle *handle)

@@ -2,6 +2,7 @@
  * value encodes edits or a query, and its result encodes elements (core/serve/collections.c). */
 #include <math.h>
 
+#include "base/assert.h"
 #include "base/mem.h"
 #include "core/serve/atomic_update.h"
 #include "node/call.h"
@@ -98,7 +99,8 @@ static int read_elements(struct myco_reader in, size_t count, struct myco_elemen
     in = myco_reader(bytes, data_size);
     for (size_t i = 0; i < count; i++) {
         struct myco__element element;
-        myco_element_read(&in, &element);
+        bool is_valid = myco_element_read(&in, &element);
+        MYCO_ASSERT(is_valid); /* The caller has counted the valid elements. */
         items[i] = (struct myco_element){element.key, element.value, 0};
         if (elements->type != MYCO_TYPE_SORTED) continue;
         items[i].score = myco_score_decode(element.value);

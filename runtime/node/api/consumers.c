@@ -34,7 +34,7 @@ static void report_ready(const struct myco_result *result, void *data)
     struct myco_result copy = *result;
     if (!consumer->on_ready) return;
     if (consumer->handle.queue && consumer->on_ready != node_waiter_wake)
-        node_queue_push(&consumer->handle, &kind, &copy);
+        node_queue_push_small(&consumer->handle, &kind, &copy);
     else
         deliver_ready(&consumer->handle, &copy);
 }
@@ -51,7 +51,8 @@ static void node_forward_record(const struct myco_stream_record *record, void *c
     static const struct node_entry_kind kind = {sizeof *record, deliver_record, node_copy_record};
     struct myco_stream_record copy = *record;
     if (node_queue_has_backlog(consumer) || !node_queue_push(consumer, &kind, &copy))
-        myco_requeue(consumer, &record->position);
+        /* This fails only if the consumer is closed, which returns all its messages. */
+        (void)myco_requeue(consumer, &record->position);
 }
 
 static bool needs_subject_index_feature(const struct myco_consume_options *options)

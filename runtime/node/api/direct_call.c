@@ -175,7 +175,8 @@ static void call_remotely(struct myco_pending *pending, unsigned *timeout_ms,
 {
     MYCO_DEFER_CANCEL();
     myco_race_shortcut_begin();
-    if (send_call(pending, *timeout_ms)) await_call(pending, UINT64_MAX, false, changed, err);
+    /* Without a deadline, the wait always completes the call. */
+    if (send_call(pending, *timeout_ms)) (void)await_call(pending, UINT64_MAX, false, changed, err);
     myco_race_shortcut_end();
     if (pending->call.step != CORE_DIRECT_DONE)
         *timeout_ms = core_direct_call_remaining_ms(&pending->call, *timeout_ms, uv_hrtime());

@@ -226,7 +226,8 @@ void node_handle_close(void *pointer, void (*done)(void *data), void *data)
     struct node_handle *handle = pointer;
     if (!handle) return;
     __atomic_store_n(&handle->is_closed, true, __ATOMIC_RELEASE);
-    node_call_teardown(handle->node, stop_handle, handle);
+    /* This fails only if the node has closed, which calls the handle no more. */
+    (void)node_call_teardown(handle->node, stop_handle, handle);
     node_queue_wait_for_callback(handle);
     release_handle(handle);
     if (done) done(data);
@@ -241,7 +242,7 @@ static void run_close(struct myco *node, struct node_post *post, bool closed)
         task->handle->is_running = false;
         task->run(task);
     } else {
-        if (!closed) stop_handle(node, task->handle);
+        if (!closed) (void)stop_handle(node, task->handle); /* It always returns 0. */
         complete_task(task, 0, "");
     }
     release_handle(task->handle);

@@ -290,9 +290,10 @@ static void on_thread_cancelled(void *data)
 {
     struct job_waiter *caller = data;
     struct myco *node = caller->waiter.node;
-    node_call(node, cancel_request, caller); /* Closing the node also ends the request. */
+    (void)node_call(node, cancel_request, caller); /* Closing the node also ends the request. */
     if (node_waiter_wait(&caller->waiter, 0, NULL) == 0)
-        myco_job_finish_async(*caller->job, MYCO_JOB_RELEASE, NULL, NULL, NULL);
+        /* This fails only if the node is closing or has stopped, and the job then runs again anyway. */
+        (void)myco_job_finish_async(*caller->job, MYCO_JOB_RELEASE, NULL, NULL, NULL);
     *caller->job = NULL;
     myco_unref(node);
 }
@@ -382,7 +383,8 @@ static void run_stop(const struct node_handle_task *task)
 
 void myco_worker_stop(struct myco_worker *worker)
 {
-    node_handle_run((struct node_handle_task){&worker->handle, run_stop});
+    /* This fails only if the node has closed, which has stopped the worker. */
+    (void)node_handle_run((struct node_handle_task){&worker->handle, run_stop});
 }
 
 void myco_worker_close(struct myco_worker *worker)

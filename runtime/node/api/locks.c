@@ -165,7 +165,8 @@ void myco_unlock(struct myco_lock *lock, void (*done)(void *data), void *data)
     if (lock->handle.cb.lock || node_on_loop(lock->handle.node))
         node_handle_close(lock, NULL, NULL);
     else
-        myco_unlock_async(lock, NULL, NULL);
+        /* This fails only if the node has closed, which has released the lock. */
+        (void)myco_unlock_async(lock, NULL, NULL);
     if (done) done(data);
 }
 

@@ -194,7 +194,7 @@ static void submit_combination(struct combination *combination)
             "the combined entry processors are %zu bytes long; the limit is %d", all.source.size,
             MYCO_POLICY_SIZE_MAX);
     else
-        check_policy(node, &all, &err);
+        (void)check_policy(node, &all, &err); /* The status is also in `err`. */
     if (err.code || (is_expected && myco__bytes_equal(old, myco_buf_as_slice(&all.source))))
         on_combined(
             &(struct myco_result){.status = err.code, .message = err.message, .version = version},
@@ -264,6 +264,9 @@ int myco_policy_apply_with_async(struct myco *node, const char *kind, const char
 {
     NODE_REQUIRE(kind, myco_thread_err());
     NODE_REQUIRE(name, myco_thread_err());
+    if (strlen(name) > MYCO_STATE_NAME_MAX)
+        return node_fail(
+            MYCO_EINVAL, "the policy's name is longer than %d characters", MYCO_STATE_NAME_MAX);
     if (source.size > MYCO_POLICY_SIZE_MAX)
         return node_fail(MYCO_ETOOBIG, "the policy is %zu bytes long; the limit is %d", source.size,
             MYCO_POLICY_SIZE_MAX);

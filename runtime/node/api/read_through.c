@@ -49,7 +49,7 @@ static void forward_load(struct node_handle *handle, struct myco_load *load)
     }
     *queued = (struct queued_load){copy, load, handle->node};
     myco_ref(handle->node);
-    node_queue_push(handle, &kind, &queued);
+    node_queue_push_small(handle, &kind, &queued);
 }
 
 static void on_load(struct myco_load *load, void *data)

@@ -170,7 +170,8 @@ int myco_septum(struct myco *node, const char *name, const char *spec, struct my
     int rc = NODE_BLOCK(&call, submit_open, node, false, name, spec, 0);
     if (rc) return myco_err_wrap(err, rc, "septum %s", name);
     *septum = get_handle(node, id, name);
-    node_call(node, update_renamed_flag, *septum); /* Redis SWAPDB may have just renamed it. */
+    /* Redis SWAPDB may have just renamed it. If it or the node is gone, its next use fails. */
+    (void)node_call(node, update_renamed_flag, *septum);
     return 0;
 }
 

@@ -85,7 +85,7 @@ static void forward_instances(const struct myco_result *result, void *handle)
         sizeof *result, deliver_instances, node_copy_result, .is_state = true};
     struct myco_result copy = *result;
     if (!node_queue_push(handle, &kind, &copy))
-        node_queue_push(handle, &kind,
+        node_queue_push_small(handle, &kind,
             &(struct myco_result){MYCO_ENOMEM, "out of memory for the list of instances"});
 }
 

@@ -33,7 +33,7 @@ static void forward_gap(uint64_t missed, bool ended, void *data)
 {
     static const struct node_entry_kind kind = {sizeof(struct gap), deliver_gap};
     struct myco_sub *sub = data;
-    if (sub->options.gap) node_queue_push(&sub->handle, &kind, &(struct gap){missed, ended});
+    if (sub->options.gap) node_queue_push_small(&sub->handle, &kind, &(struct gap){missed, ended});
 }
 
 /* If the host set no window, the callback queue acknowledges the messages. */
@@ -115,7 +115,8 @@ int myco_unsubscribe_async(struct myco_sub *sub, myco_result_cb done, void *data
 
 void myco_sub_ack(struct myco_sub *sub, unsigned count)
 {
-    node_handle_run((struct node_handle_task){&sub->handle, acknowledge, count});
+    /* This fails only if the node has closed, which delivers no more messages. */
+    (void)node_handle_run((struct node_handle_task){&sub->handle, acknowledge, count});
 }
 
 size_t myco__sub_unhandled(const struct myco_sub *sub)

@@ -34,7 +34,8 @@ static void resume_watch(const struct node_handle_task *task)
 void myco_watch_resume(struct myco_watch *watch)
 {
     __atomic_store_n(&watch->is_paused, false, __ATOMIC_SEQ_CST);
-    node_handle_run((struct node_handle_task){&watch->handle, resume_watch});
+    /* This fails only if the node has closed, which has ended the watch. */
+    (void)node_handle_run((struct node_handle_task){&watch->handle, resume_watch});
 }
 
 struct queued_page {
@@ -75,7 +76,7 @@ static bool node_forward_changes(const struct myco_watch_page *page, void *handl
     if (token.failed || !node_queue_push(handle, &kind, &queued)) {
         queued = (struct queued_page){{page->status ? page->status : MYCO_ECOMPACTED,
             "the watch missed changes, because memory is exhausted", .ready = page->ready}};
-        node_queue_push(handle, &kind, &queued);
+        node_queue_push_small(handle, &kind, &queued);
     }
     myco_buf_free(&token);
     return false;

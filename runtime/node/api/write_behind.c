@@ -51,7 +51,7 @@ static void forward_batch(struct node_handle *handle, struct myco_batch *batch)
     }
     *queued = (struct queued_batch){copy, batch, handle->node};
     myco_ref(handle->node);
-    node_queue_push(handle, &kind, &queued);
+    node_queue_push_small(handle, &kind, &queued);
 }
 
 static void on_batch(struct myco_batch *batch, void *data)

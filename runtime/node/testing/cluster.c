@@ -173,9 +173,9 @@ int myco_test_set_link(
         *cuts = is_up ? *cuts & ~bit : *cuts | bit;
     }
     myco_mutex_unlock(&test->mutex);
-    for (int i = 0; i < 2; i++) /* The call fails only if the node is closing. */
-        if (test_running(test, ends[i]))
-            node_call(test->latest[ends[i]]->node, test_apply_cuts, NULL);
+    for (int i = 0; i < 2; i++)
+        if (test_running(test, ends[i])) /* The call fails only if the node is closing. */
+            (void)node_call(test->latest[ends[i]]->node, test_apply_cuts, NULL);
     return 0;
 }
 

@@ -143,7 +143,8 @@ static void skip_time(struct myco_test *test, uint64_t ms)
 {
     __atomic_add_fetch(&test->skipped_ms, ms, __ATOMIC_RELEASE);
     for (unsigned i = 0; i < test->options.nodes; i++)
-        if (test_running(test, i)) node_call(test->latest[i]->node, run_due_work, NULL);
+        /* The call fails only if the node is closing. */
+        if (test_running(test, i)) (void)node_call(test->latest[i]->node, run_due_work, NULL);
 }
 
 static int keep_waiting(struct myco_test *test, const struct survey *survey, struct myco_err *err)

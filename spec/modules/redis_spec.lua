@@ -227,3 +227,42 @@ describe("clients of the redis module", function()
     assert.matches("WRONGPASS", ask("auth", "alice", "wrong"))
   end)
 end)
+
+describe("a Redis listener", function()
+  local folder, node
+
+  local function connect(options)
+    local address
+    node, address = door.start(folder, options)
+    return resp.connect(address)
+  end
+
+  before_each(function() folder = helper.new_folder() end)
+  after_each(function()
+    if node then helper.stop_node(node) end
+    node = nil
+    helper.remove(folder)
+  end)
+
+  it("fails a move to a key that it cannot store with one reply, and keeps the element", function()
+    local client <close> = connect()
+    client:ask("rpush", "list", "a", "b")
+    client:ask("sadd", "set", "a")
+    for _, key in ipairs { "", ("k"):rep(65537) } do
+      assert.matches("^%-ERR a key must be", client:ask("smove", "set", key, "a"))
+      assert.equal(":1", client:ask("scard", "set"))
+      assert.matches("^%-ERR a key must be", client:ask("lmove", "list", key, "left", "left"))
+      assert.equal(":2", client:ask("llen", "list"))
+    end
+    client:ask "multi"
+    client:ask("rpush", "list", "c")
+    client:ask("rpoplpush", "list", "")
+    client:ask("llen", "list")
+    assert.matches(":3.*%-ERR a key must be.*:3", client:ask "exec")
+  end)
+
+  it("accepts a duration that is not a whole number of milliseconds", function()
+    local client <close> = connect 'patience = "1.1s", timeout = "4.0005s"'
+    assert.equal("+PONG", client:ask "ping")
+  end)
+end)

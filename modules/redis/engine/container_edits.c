@@ -72,7 +72,8 @@ const struct myco_container *redis_pending_container(
     struct myco_table_item item;
     struct myco_slice key = write->key;
     if (edit_cache->applied_size == write->value.size) return edit_cache->container;
-    myco_edits_source_key(write->value, &key);
+    /* Only the edits of a copy replace `key`. */
+    (void)myco_edits_source_key(write->value, &key);
     if (redis_core.find_latest(run->host->core, run->shard.replica, key, &item))
         edit_progress = (struct myco__edit_progress){
             .container = ref_container(item.container), .old_string = item.value};
@@ -144,19 +145,19 @@ static bool has_oversized_edit(struct myco_slice edits)
     return false;
 }
 
-static bool check_edits(
-    const struct redis_call *call, struct myco_slice key, struct myco_buf *edits)
+/* Returns false, and makes the command fail, if the edits cannot be stored. */
+static bool check_edits(struct redis_run *run, struct myco_slice key, struct myco_buf *edits)
 {
-    bool ok = key.size && key.size <= MYCO_KEY_SIZE_MAX && !edits->failed;
-    if (ok && has_oversized_edit(myco_buf_as_slice(edits)))
-        return redis_reject(call, "ERR an element of a collection must be smaller than 8 MiB");
-    if (!call->run->septum->options.has_collections)
-        myco_resp_error(call->out, "ERR the septum of this database supports only strings: create "
-                                   "it with the option types=yes");
-    else if (!ok)
-        myco_resp_error(call->out, edits->failed ? "OOM not enough memory for this many elements"
-                                                 : "ERR a key must be 1 byte to 64 KiB long");
-    return ok && call->run->septum->options.has_collections;
+    if (!run->septum->options.has_collections)
+        run->edit_error = "ERR the septum of this database supports only strings: create it with "
+                          "the option types=yes";
+    else if (edits->failed)
+        run->edit_error = "OOM not enough memory for this many elements";
+    else if (!key.size || key.size > MYCO_KEY_SIZE_MAX)
+        run->edit_error = "ERR a key must be 1 byte to 64 KiB long";
+    else if (has_oversized_edit(myco_buf_as_slice(edits)))
+        run->edit_error = "ERR an element of a collection must be smaller than 8 MiB";
+    return !run->edit_error;
 }
 
 /* Edits a key that an earlier command of this run deleted or replaced. The log still has the old
@@ -212,8 +213,8 @@ static bool edit_key(struct redis_run *run, struct myco_slice key, struct myco_s
 bool redis_apply_edits(struct redis_call *call, struct myco_slice key, struct myco_buf *edits,
     const struct myco_container **result)
 {
-    bool ok =
-        check_edits(call, key, edits) && edit_key(call->run, key, myco_buf_as_slice(edits), result);
+    bool ok = check_edits(call->run, key, edits) &&
+              edit_key(call->run, key, myco_buf_as_slice(edits), result);
     myco_buf_free(edits);
     return ok;
 }
@@ -225,7 +226,7 @@ bool redis_replace_container(struct redis_call *call, struct myco_slice key, str
     struct myco__edit_progress edit_progress = {0};
     struct myco_write write = {.key = key, .expires_ms = redis_default_expiry(run)};
     struct myco_slice bytes = myco_buf_as_slice(edits);
-    bool ok = check_edits(call, key, edits) && apply_edits(run, &edit_progress, bytes);
+    bool ok = check_edits(run, key, edits) && apply_edits(run, &edit_progress, bytes);
     *result = edit_progress.container;
     if (ok && edit_progress.container)
         ok = record_edits(run, write, NULL, myco_bytes(NULL, 0), bytes, edit_progress.container);
@@ -285,7 +286,7 @@ static bool copy_container(struct redis_call *call, struct myco_write write,
             myco_edit_copy_from(&head_edits, source_key);
         if (pending_write) pending_edits = without_type(pending_write->value);
     }
-    bool ok = check_edits(call, write.key, &head_edits);
+    bool ok = check_edits(run, write.key, &head_edits);
     struct myco__edit_progress progress = {.container = ok ? ref_container(container) : NULL};
     ok = ok && apply_edits(run, &progress, myco_bytes(&type, 1)) &&
          record_edits(

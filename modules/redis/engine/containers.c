@@ -259,9 +259,10 @@ void redis_reply_random(struct redis_call *call, enum myco_type type, const char
     if (!may_repeat && sample_count)
         redis_sample_elements(call->run, container, sample_count, reply_sampled_element, &sample);
     for (; may_repeat && sample_count && redis_charge(call->run, 20); sample_count--) {
-        myco_container_at(
-            container, myco_random_below(call->run->host->env, element_count), &element);
-        reply_sampled_element(&element, &sample);
+        element =
+            redis_element_at(container, myco_random_below(call->run->host->env, element_count));
+        /* The loop's condition notices if the run must stop. */
+        (void)reply_sampled_element(&element, &sample);
     }
 }
 

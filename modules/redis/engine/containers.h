@@ -1,10 +1,29 @@
 /* Helpers for the commands on containers: hashes, lists, sets, sorted sets and streams. Functions
- * that return false have appended an error reply or set the run's status, unless noted. */
+ * that return false have appended an error reply or recorded the error in the run, unless noted. */
 #pragma once
 
+#include "base/assert.h"
+#include "platform/optional_result.h"
 #include "redis/engine/run.h"
 #include "redis/engine/score_text.h"
 #include "store/container.h"
+
+/* Returns the element at a zero-based position, which must exist. */
+static inline struct myco__element redis_element_at(
+    const struct myco_container *container, uint64_t position)
+{
+    struct myco__element element;
+    bool exists = myco_container_at(container, position, &element);
+    MYCO_ASSERT(exists);
+    return element;
+}
+
+/* Calls `cb` for each element from position `from` on, until it returns false. */
+static inline void redis_each_element(
+    const struct myco_container *container, uint64_t from, myco__element_cb cb, void *data)
+{
+    (void)myco_container_each(container, from, cb, data); /* Only tells whether `cb` stopped. */
+}
 
 const char *redis_type_name(const struct redis_entry *entry); /* such as "zset" */
 bool redis_is_type_name(struct myco_slice name);
@@ -17,9 +36,11 @@ bool redis_lookup_container(struct redis_call *call, struct myco_slice key, enum
 bool redis_lookup_unexpired(struct redis_call *call, struct myco_slice key, enum myco_type type,
     const struct myco_container **container);
 /* Applies and frees `edits`, which must begin with the key's type. *result is the new container, or
- * NULL. The old container and its elements become invalid, because it may be edited in place. */
-bool redis_apply_edits(struct redis_call *call, struct myco_slice key, struct myco_buf *edits,
-    const struct myco_container **result);
+ * NULL. The old container and its elements become invalid, because it may be edited in place.
+ * Returns false if the edits were not applied. The whole command then fails without effect, even
+ * if it has already replied or written. */
+MYCO_OPTIONAL_RESULT bool redis_apply_edits(struct redis_call *call, struct myco_slice key,
+    struct myco_buf *edits, const struct myco_container **result);
 /* Replaces the key's value with the result of `edits`. An empty result deletes the key. */
 bool redis_replace_container(struct redis_call *call, struct myco_slice key, struct myco_buf *edits,
     const struct myco_container **result);
@@ -43,8 +64,9 @@ uint64_t redis_resolve_range(uint64_t count, int64_t first, int64_t last, uint64
 /* Inserts an array or map header at `offset`, in front of the elements appended since then. */
 void redis_insert_reply_header(
     struct myco_buf *out, size_t offset, bool is_map, size_t count, unsigned version);
-bool redis_reject(const struct redis_call *call, const char *error); /* always returns false */
-bool redis_reject_arity(const struct redis_call *call);              /* always returns false */
+/* These two reply with an error, and always return false. */
+MYCO_OPTIONAL_RESULT bool redis_reject(const struct redis_call *call, const char *error);
+MYCO_OPTIONAL_RESULT bool redis_reject_arity(const struct redis_call *call);
 /* Parses the optional count of a pop command, which is argument 2. *count is 1 without it. */
 bool redis_parse_pop_count(const struct redis_call *call, int64_t *count);
 /* Parses an integer argument that can be negated without overflow. */

@@ -104,7 +104,7 @@ static void write_elements(struct dump_state *dump, uint64_t count)
         uint64_t first = dump->index;
         size_t start = dump->out.size;
         dump->step_end_size = start + YIELD_STEP_BYTES;
-        myco_container_each(dump->entry.container, first, write_element, dump);
+        redis_each_element(dump->entry.container, first, write_element, dump);
         redis_charge_bytes(dump->run, (dump->index - first) * ELEMENT_COST, dump->out.size - start);
     }
 }

@@ -205,7 +205,7 @@ static void find_matches(struct geo_search *search)
         search->members_left_in_cell =
             myco_container_score_rank(search->sorted_set, (double)next, false) - from;
         if (search->members_left_in_cell)
-            myco_container_each(search->sorted_set, from, visit_candidate, search);
+            redis_each_element(search->sorted_set, from, visit_candidate, search);
     }
 }
 

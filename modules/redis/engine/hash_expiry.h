@@ -1,12 +1,14 @@
 /* How commands read hashes that may still hold expired fields (store/hash_expiry.h). */
 #pragma once
 
+#include "platform/optional_result.h"
 #include "redis/engine/containers.h"
 #include "store/hash_expiry.h"
 
-/* Finds the value of a field that has not expired. `hash` may be NULL. */
-static inline bool redis_hash_find(const struct redis_run *run, const struct myco_container *hash,
-    struct myco_slice field, struct myco_slice *value)
+/* Finds the value of a field that has not expired. `hash` may be NULL.
+ * Returns false, and leaves *value unchanged, if there is no such field. */
+MYCO_OPTIONAL_RESULT static inline bool redis_hash_find(const struct redis_run *run,
+    const struct myco_container *hash, struct myco_slice field, struct myco_slice *value)
 {
     struct myco__element element;
     if (!hash || !myco_container_find(hash, field, &element, NULL)) return false;

@@ -12,6 +12,7 @@
 #include <math.h>
 #include <string.h>
 
+#include "platform/optional_result.h"
 #include "redis/engine/string_value.h"
 #include "redis/engine/work_budget.h"
 
@@ -51,7 +52,9 @@ static uint64_t murmur_hash(struct myco_slice element)
     return hash ^ hash >> 47;
 }
 
-static bool raise_register(struct hll_sketch *sketch, unsigned index, unsigned rank)
+/* Returns whether the register has changed. */
+MYCO_OPTIONAL_RESULT static bool raise_register(
+    struct hll_sketch *sketch, unsigned index, unsigned rank)
 {
     if (sketch->registers[index] >= rank) return false;
     sketch->registers[index] = (uint8_t)rank;

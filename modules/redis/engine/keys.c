@@ -141,7 +141,7 @@ const char *redis_compact_encoding(const struct myco_container *container)
     struct element_encoding_traits traits = {false, false};
     if (container->element_count > COMPACT_FIELDS_MAX || myco_hash_has_expiry(container))
         return NULL;
-    myco_container_each(container, 0, update_element_traits, &traits);
+    redis_each_element(container, 0, update_element_traits, &traits);
     if (traits.has_large) return NULL;
     if (container->type == MYCO_TYPE_SET && !traits.has_text) return "intset";
     if (container->type != MYCO_TYPE_HASH && container->element_count > COMPACT_MEMBERS_MAX)

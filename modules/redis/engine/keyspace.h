@@ -1,6 +1,7 @@
 /* Key access for a batch of commands (a run), and the memory that the batch holds until it ends. */
 #pragma once
 
+#include "platform/optional_result.h"
 #include "store/shard.h"
 
 struct myco_container;
@@ -35,8 +36,10 @@ struct redis_entry {
     bool is_cached_row;  /* A cached copy of a database row. Always false in read-only commands. */
 };
 
-/* Finds a key, including the uncommitted writes of this batch. Returns false if it is absent. */
-bool redis_lookup(struct redis_run *run, struct myco_slice key, struct redis_entry *entry);
+/* Finds a key, including the uncommitted writes of this batch. Returns false if it is absent.
+ * *entry is then empty. A failure is recorded in run->status. */
+MYCO_OPTIONAL_RESULT bool redis_lookup(
+    struct redis_run *run, struct myco_slice key, struct redis_entry *entry);
 /* Like redis_lookup(), but does not count as an access. */
 bool redis_peek(struct redis_run *run, struct myco_slice key, struct redis_entry *entry);
 /* Returns whether an item of the table has expired, for commands that iterate over the table. */

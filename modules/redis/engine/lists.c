@@ -1,5 +1,6 @@
 /* List commands. */
 #include "base/list.h"
+#include "platform/optional_result.h"
 #include "redis/engine/containers.h"
 #include "redis/engine/keyspace_events_and_publish.h"
 #include "redis/engine/range_reply.h"
@@ -86,7 +87,9 @@ void redis_do_rpushx(struct redis_call *call)
     push_elements(call, -1, true);
 }
 
-static bool remove_values(struct redis_call *call, int64_t index, uint64_t count)
+/* Fails like redis_apply_edits(). */
+MYCO_OPTIONAL_RESULT static bool remove_values(
+    struct redis_call *call, int64_t index, uint64_t count)
 {
     const struct myco_container *list;
     struct myco_buf edits = {0};
@@ -209,7 +212,7 @@ static bool search_list_elements(
     if (search->is_reverse)
         redis_each_element_reversed(list, search->length, match_searched_element, search);
     else if (list)
-        myco_container_each(list, 0, match_searched_element, search);
+        redis_each_element(list, 0, match_searched_element, search);
     return !call->run->status;
 }
 
@@ -348,7 +351,7 @@ static void move_element(struct redis_call *call, bool from_last, bool to_last)
         return;
     }
     if (!redis_lookup_container(call, call->arguments[2], MYCO_TYPE_LIST, &to)) return;
-    myco_container_at(from, from_last ? redis_count(from) - 1 : 0, &element);
+    element = redis_element_at(from, from_last ? redis_count(from) - 1 : 0);
     myco_resp_bytes(call->out, element.value);
     char *value_copy = redis_alloc(call->run, element.value.size + 1);
     if (!value_copy) return;

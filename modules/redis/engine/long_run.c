@@ -36,10 +36,12 @@ bool redis_long_run_yield_to_loop(struct redis_run *run)
 
 void redis_on_budget_exceeded(struct redis_run *run)
 {
-    if (run->long_run)
-        redis_long_run_yield_to_loop(run);
-    else if (!run->status)
+    if (run->long_run) {
+        /* A cancellation is recorded in run->status. */
+        (void)redis_long_run_yield_to_loop(run);
+    } else if (!run->status) {
         run->status = REDIS_OVER_WORK_BUDGET;
+    }
 }
 
 static void execute_commands(void *data)

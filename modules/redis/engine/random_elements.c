@@ -50,7 +50,7 @@ void redis_sample_elements(struct redis_run *run, const struct myco_container *c
     uint64_t single, total = redis_count(container);
     if (!count) return;
     if (count > 1 && count >= total / FULL_SCAN_SAMPLE_DIVISOR) {
-        myco_container_each(
+        redis_each_element(
             container, 0, visit_if_sampled, &(struct sample_state){run, total, count, visit, data});
         return;
     }

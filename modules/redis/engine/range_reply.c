@@ -27,7 +27,7 @@ void redis_each_element_reversed(
         batch.count = 0;
         batch.wanted = end < step ? (size_t)end : step;
         end -= batch.wanted;
-        myco_container_each(container, end, add_to_batch, &batch);
+        redis_each_element(container, end, add_to_batch, &batch);
         while (batch.count)
             if (!visit(&batch.elements[--batch.count], data)) return;
     }
@@ -71,7 +71,7 @@ static void encode_range(const struct redis_call *call, struct redis_range *rang
         redis_each_element_reversed(
             range->container, range->from + range->count, write_element, &writer);
     } else {
-        myco_container_each(range->container, range->from, write_element, &writer);
+        redis_each_element(range->container, range->from, write_element, &writer);
         range->from += range->count - writer.elements_left;
     }
     range->count = writer.elements_left;

@@ -76,7 +76,14 @@ static void run_command(struct redis_run *run, struct myco_buf *out, enum redis_
     size_t outer_effects_start = run->command_effects_offset;
     uint32_t call_number = ++run->started_command_count;
     run->command_effects_offset = run->commit_effects.size;
+    size_t reply_start = out->size;
     handlers[call.command](&call);
+    if (run->edit_error) { /* The command may already have replied, or edited another key. */
+        redis_rollback_command(run);
+        out->size = reply_start;
+        myco_resp_error(out, "%s", run->edit_error);
+        run->edit_error = NULL;
+    }
     if (run->has_keyspace_subscriber && !run->status && call_number == run->started_command_count)
         redis_emit_keyspace_events(
             &call); /* Skipped if nested commands ran, as they emit their own. */
@@ -197,7 +204,8 @@ static size_t first_command_size(struct myco_slice commands, bool atomic)
 {
     struct myco_resp_reader reader = myco_resp_trusted_reader();
     if (atomic) return commands.size;
-    myco_resp_read(&reader, commands);
+    /* The run has already parsed this command. */
+    (void)myco_resp_read(&reader, commands);
     myco_resp_reader_free(&reader);
     return reader.offset;
 }

@@ -47,6 +47,7 @@ struct redis_run {
     struct redis_keyspace keyspace;
     /* private */
     size_t command_effects_offset;  /* size of `commit_effects` when the current command began */
+    const char *edit_error;         /* why an edit of the current command was refused, or NULL */
     uint32_t started_command_count; /* commands that have begun */
     uint32_t
         last_notified_call_number; /* `started_command_count` when redis_notify() was last called */

@@ -31,7 +31,8 @@ static void each_pending_key(
         if (position < from || (end && position >= end) || !redis_lookup(run, key, &entry))
             continue;
         struct myco_table_item item = {.key = key, .container = (void *)(uintptr_t)entry.container};
-        cb(&item, data);
+        /* A callback stops only if the run must, which the next charge notices. */
+        (void)cb(&item, data);
     }
 }
 

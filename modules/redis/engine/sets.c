@@ -229,11 +229,12 @@ static bool union_by_sorting(struct set_combination *state)
     struct myco_slice *members = redis_alloc(run, member_count * sizeof *members);
     struct member_list list = {run, members, 0};
     for (uint32_t i = 0; i < state->input_count && redis_charge(run, 1); i++)
-        if (state->inputs[i]) myco_container_each(state->inputs[i], 0, append_member, &list);
+        if (state->inputs[i]) redis_each_element(state->inputs[i], 0, append_member, &list);
     if (!redis_sort(run, members, member_count, sizeof *members, compare_members)) return false;
     for (size_t i = 0; i < member_count && redis_charge(run, 3); i++)
         if (!i || redis_metered_compare(run, members[i - 1], members[i]) != 0)
-            add_result_member(state, members[i]);
+            /* A union has no limit, and the loop's condition notices if the run must stop. */
+            (void)add_result_member(state, members[i]);
     return !run->status;
 }
 
@@ -256,7 +257,7 @@ static bool combine_sets(
     uint32_t last_input = state->operation == SET_UNION ? count - 1 : state->input_index;
     for (; state->input_index <= last_input && !call->run->status; state->input_index++) {
         const struct myco_container *set = state->inputs[state->input_index];
-        if (set) myco_container_each(set, 0, add_member_if_in_result, state);
+        if (set) redis_each_element(set, 0, add_member_if_in_result, state);
     }
     return !call->run->status;
 }

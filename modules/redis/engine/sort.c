@@ -141,7 +141,7 @@ static bool load_and_sort(struct sort_state *sort)
         return false;
     sort->items = redis_alloc(call->run, container->element_count * sizeof(struct sort_item));
     if (!sort->items) return false;
-    myco_container_each(
+    redis_each_element(
         container, 0, type == MYCO_TYPE_LIST ? collect_value : collect_element_key, sort);
     if (call->run->status) return false;
     if (sort->skips_sorting && type != MYCO_TYPE_SET) return true;

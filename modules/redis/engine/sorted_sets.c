@@ -1,6 +1,7 @@
 /* Sorted set commands. Unions, intersections and differences are in sorted_sets_combine.c. */
 #include <math.h>
 
+#include "platform/optional_result.h"
 #include "redis/engine/containers.h"
 #include "redis/engine/range_reply.h"
 #include "redis/engine/work_budget.h"
@@ -262,7 +263,6 @@ static bool find_lex_bound(
 {
     const char *chars = text.data;
     uint64_t low = 0, high = redis_count(sorted);
-    struct myco__element element;
     if (text.size == 1 && (*chars == '-' || *chars == '+')) {
         *rank = *chars == '-' ? 0 : high;
         return true;
@@ -272,8 +272,7 @@ static bool find_lex_bound(
     bool skips_equal = (*chars == '(') != is_upper;
     while (low < high) {
         uint64_t middle = low + (high - low) / 2;
-        myco_container_at(sorted, middle, &element);
-        int order = myco_key_compare(element.key, member);
+        int order = myco_key_compare(redis_element_at(sorted, middle).key, member);
         if (order < 0 || (order == 0 && skips_equal))
             low = middle + 1;
         else
@@ -430,7 +429,7 @@ void redis_do_zrangestore(struct redis_call *call)
     if (!select_range(call, 2, true, &range, &sorted, &from, &end)) return;
     struct myco_buf edits = redis_begin_replacing_edits(MYCO_TYPE_SORTED);
     if (from < end)
-        myco_container_each(
+        redis_each_element(
             sorted, from, copy_element, &(struct range_store_state){call->run, &edits, end - from});
     redis_store_result(call, call->arguments[1], &edits);
 }
@@ -462,7 +461,9 @@ void redis_do_zrevrangebylex(struct redis_call *call)
 
 /* ── Counting and removing ranges ── */
 
-static bool remove_rank_range(struct redis_call *call, uint64_t from, uint64_t count)
+/* Fails like redis_apply_edits(). */
+MYCO_OPTIONAL_RESULT static bool remove_rank_range(
+    struct redis_call *call, uint64_t from, uint64_t count)
 {
     const struct myco_container *sorted;
     struct myco_buf edits = {0};
@@ -521,8 +522,7 @@ static void pop_members(struct redis_call *call, bool is_max)
     uint64_t start_rank = is_max ? set_size - popped : 0;
     struct zset_range range = {.with_scores = true, .reverse = is_max};
     if (call->argc == 2 && popped) {
-        struct myco__element element;
-        myco_container_at(sorted, start_rank, &element);
+        struct myco__element element = redis_element_at(sorted, start_rank);
         myco_resp_array(call->out, 2);
         myco_resp_bytes(call->out, element.key);
         redis_reply_score(call, myco_score_decode(element.value));

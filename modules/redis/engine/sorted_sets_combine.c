@@ -181,7 +181,7 @@ static bool compute_combination(struct redis_run *run, struct zset_combination *
     }
     for (; state->current < scanned_sources && redis_charge(run, 1); state->current++) {
         const struct myco_container *container = state->sources[state->current].container;
-        if (container) myco_container_each(container, 0, combine_member_scores, state);
+        if (container) redis_each_element(container, 0, combine_member_scores, state);
     }
     if (state->output == OUTPUT_COUNT) return !run->status;
     if (state->operation == SET_UNION) merge_duplicates(state);

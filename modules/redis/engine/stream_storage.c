@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "platform/bytes.h"
+#include "platform/optional_result.h"
 
 #define XADD_EDIT_OVERHEAD_BYTES 128           /* bytes of an XADD's edits besides the fields */
 #define REPLY_ITEMS              128           /* entries written between two chances to yield */
@@ -166,7 +167,8 @@ static struct stream_span key_span_of_id_range(
 static struct myco__element element_at(const struct stream *stream, uint64_t index)
 {
     struct myco__element element = {{NULL, 0}, {NULL, 0}};
-    myco_container_at(stream->container, index, &element);
+    /* A position past the end gives an empty element. */
+    (void)myco_container_at(stream->container, index, &element);
     return element;
 }
 
@@ -368,8 +370,10 @@ static void reply_entry(struct myco_buf *out, const struct myco__element *entry)
     }
 }
 
-/* Charges the work budget. Call it after writing the entries, as a yield invalidates them. */
-static bool charge_work_for_entries(const struct stream *stream, uint64_t count, size_t size)
+/* Charges the work budget. Call it after writing the entries, as a yield invalidates them.
+ * Returns the result of redis_charge(). */
+MYCO_OPTIONAL_RESULT static bool charge_work_for_entries(
+    const struct stream *stream, uint64_t count, size_t size)
 {
     return redis_charge(stream->call->run, REDIS_SEARCH_WORK + count * 10 + size / 8);
 }
@@ -405,7 +409,7 @@ void stream_reply_entries(const struct stream *stream, struct stream_span span)
         size_t start_size = out->size;
         struct stream_reply_batch batch = {
             out, 0, stream_span_limit(span, REPLY_ITEMS).end - span.from, start_size + YIELD_BYTES};
-        myco_container_each(stream->container, span.from, reply_batch_entry, &batch);
+        redis_each_element(stream->container, span.from, reply_batch_entry, &batch);
         span.from += batch.count;
         if (!charge_work_for_entries(stream, batch.count, out->size - start_size)) return;
     }
@@ -603,7 +607,8 @@ struct stream_pending_entry stream_pending_entry_at(struct stream *stream, uint6
     struct myco__element element = element_at(stream, index);
     struct myco_reader key = element_key_reader(&element);
     struct stream_pending_entry pending;
-    stream_find_pending(stream, myco_read_slice(&key), element_id(&element), &pending);
+    /* Every key of this index belongs to a pending entry. */
+    (void)stream_find_pending(stream, myco_read_slice(&key), element_id(&element), &pending);
     return pending;
 }
 

@@ -14,6 +14,7 @@
  * accepted: missing or short data reads as zeros. */
 #pragma once
 
+#include "platform/optional_result.h"
 #include "redis/engine/containers.h"
 #include "redis/engine/work_budget.h"
 
@@ -60,9 +61,8 @@ bool stream_open(struct redis_call *call, struct myco_slice key, struct stream *
 /* Opens a stream's container for searches only. It must be closed. */
 void stream_open_read_only(
     struct redis_call *call, const struct myco_container *container, struct stream *stream);
-/* Applies the collected edits, but does not update `length`. Returns false after an error reply, or
- * if the batch of commands cannot continue. */
-bool stream_apply_edits(struct stream *stream);
+/* Applies the collected edits, but does not update `length`. Fails like redis_apply_edits(). */
+MYCO_OPTIONAL_RESULT bool stream_apply_edits(struct stream *stream);
 void stream_close(struct stream *stream);
 /* Opens the stream that an argument names, calls `handler`, and closes the stream. */
 void stream_open_and_run_handler(

@@ -115,7 +115,8 @@ static size_t count_subscribers(struct scope scope, struct myco_slice name, bool
         myco_hash(name.data, name.size));
     struct announcement_iter iter = open_announcements(scope, subject);
     while (next_announcement(&iter)) subscriber_count += iter.count;
-    close_announcements(&iter);
+    /* Without memory the count is too low, which must not fail the delivery of a message. */
+    (void)close_announcements(&iter);
     return subscriber_count;
 }
 
@@ -127,7 +128,8 @@ size_t redis_count_receivers(const struct myco_bus *bus, struct myco_slice chann
     struct announcement_iter iter = open_announcements(scope, REDIS_PATTERN_COUNT_SUBJECT);
     while (next_announcement(&iter))
         if (redis_glob_match(decode_channel_name(&iter), channel)) receiver_count += iter.count;
-    close_announcements(&iter);
+    /* Without memory the count is too low, which must not fail the delivery of a message. */
+    (void)close_announcements(&iter);
     return receiver_count;
 }
 

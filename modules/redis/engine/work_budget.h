@@ -1,6 +1,8 @@
-/* Counts the CPU work of a run (a batch of commands), so that a slow one can yield. */
+/* Counts the CPU work of a run (a batch of commands), so that a slow one can yield. If the run must
+ * stop, run->status holds the reason, so a caller with little work left may ignore a result. */
 #pragma once
 
+#include "platform/optional_result.h"
 #include "redis/engine/run.h"
 
 #define REDIS_SEARCH_WORK 20 /* units for a search in a large container */
@@ -12,7 +14,7 @@ void redis_on_budget_exceeded(struct redis_run *run);
  * 1, and a key lookup or a search in a large container about 20. Returns false if the run cannot
  * continue. The command must then free its memory and return; its reply and writes are
  * discarded. */
-static inline bool redis_charge(struct redis_run *run, uint64_t units)
+MYCO_OPTIONAL_RESULT static inline bool redis_charge(struct redis_run *run, uint64_t units)
 {
     run->work_units += units;
     if (run->work_units > run->work_max) redis_on_budget_exceeded(run);
@@ -20,7 +22,8 @@ static inline bool redis_charge(struct redis_run *run, uint64_t units)
 }
 
 /* Charges `units`, plus the cost of copying, hashing or comparing `size` bytes. */
-static inline bool redis_charge_bytes(struct redis_run *run, uint64_t units, size_t size)
+MYCO_OPTIONAL_RESULT static inline bool redis_charge_bytes(
+    struct redis_run *run, uint64_t units, size_t size)
 {
     return redis_charge(run, units + size / 32);
 }
@@ -33,14 +36,16 @@ static inline bool redis_charge_argument_search(const struct redis_call *call, u
 
 /* Declares work that will be charged later. If it exceeds this loop iteration's budget, the run
  * restarts now as a long run (long_run.h). Returns false if the run cannot continue. */
-static inline bool redis_check_work_budget_for(struct redis_run *run, uint64_t units)
+MYCO_OPTIONAL_RESULT static inline bool redis_check_work_budget_for(
+    struct redis_run *run, uint64_t units)
 {
     if (!run->long_run && run->work_units + units > run->work_max) redis_on_budget_exceeded(run);
     return !run->status;
 }
 
 /* Copies memory in steps that are charged and can yield. Returns false if the run must stop. */
-bool redis_metered_copy(struct redis_run *run, void *to, const void *from, size_t size);
+MYCO_OPTIONAL_RESULT bool redis_metered_copy(
+    struct redis_run *run, void *to, const void *from, size_t size);
 /* Appends `source` to `out` in steps that can yield. `out` fails if `source` has failed. */
 void redis_metered_append(
     struct redis_run *run, struct myco_buf *out, const struct myco_buf *source);

@@ -4,6 +4,7 @@
  * read. If the input runs out, rdb_read() restores `position`, and the step later runs again. */
 #pragma once
 
+#include "platform/optional_result.h"
 #include "platform/text.h"
 #include "redis/formats/rdb.h"
 #include "redis/formats/rdb_packed.h"
@@ -45,8 +46,10 @@ struct rdb_reader {
 };
 
 void rdb_fail(struct rdb_reader *reader, int status, const char *format, ...) MYCO_PRINTF(3, 4);
-/* Fails with ECORRUPT unless `condition` holds. Returns whether the step can continue. */
-bool rdb_require(struct rdb_reader *reader, bool condition, const char *problem);
+/* Fails with ECORRUPT unless `condition` holds. Returns whether the step can continue.
+ * The reader keeps the first error, and its later reads return nothing. */
+MYCO_OPTIONAL_RESULT bool rdb_require(
+    struct rdb_reader *reader, bool condition, const char *problem);
 /* Returns the contents of a buffer, and fails if it could not be allocated. */
 struct myco_slice rdb_buffer_contents(struct rdb_reader *reader, const struct myco_buf *buffer);
 

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/json_reader.h"
+#include "platform/optional_result.h"
 #include "platform/text.h"
 #include "redis/scripting/engine.h"
 
@@ -166,7 +167,7 @@ static const char *describe_token(const struct json_parser *parser)
     }
 }
 
-static int raise_error(const struct json_parser *parser, enum myco_json_error error)
+static _Noreturn void raise_error(const struct json_parser *parser, enum myco_json_error error)
 {
     static const char *const expected[] = {[MYCO_JSON_EXPECTED_VALUE] = "value",
         [MYCO_JSON_EXPECTED_NAME] = "object key string",
@@ -178,10 +179,11 @@ static int raise_error(const struct json_parser *parser, enum myco_json_error er
     int position =
         (int)((json->token == MYCO_JSON_INVALID ? json->at : json->token_start) - parser->text) + 1;
     if (error == MYCO_JSON_TOO_DEEP)
-        return luaL_error(parser->L, "Found too many nested data structures (%d) at character %d",
+        luaL_error(parser->L, "Found too many nested data structures (%d) at character %d",
             (int)json->depth, position);
-    return luaL_error(parser->L, "Expected %s but found %s at character %d", expected[error],
+    luaL_error(parser->L, "Expected %s but found %s at character %d", expected[error],
         describe_token(parser), position);
+    abort(); /* luaL_error() does not return, but is not declared so. */
 }
 
 /* Returns whether the text is a number for C but not for JSON: +1, 01, 0x1, inf or nan. */
@@ -266,7 +268,8 @@ static int cjson_decode(lua_State *L)
     parser.json.allow_flags = MYCO_JSON_ALLOW_CONTROL_CHARACTERS;
     parser.json.scan_number = scan_number;
     if (myco_json_next_value(&parser.json)) push_value(&parser);
-    return myco_json_finish(&parser.json) ? 1 : raise_error(&parser, parser.json.error);
+    if (!myco_json_finish(&parser.json)) raise_error(&parser, parser.json.error);
+    return 1;
 }
 
 /* ── Settings ── Each function takes an optional new value, and returns the current one. */
@@ -278,7 +281,9 @@ static struct engine_cjson_settings *check_settings(lua_State *L, int count)
     return &engine_of(L)->json;
 }
 
-static int set_integer_setting(lua_State *L, int index, int *setting, int min, int max)
+/* This function and the next push the setting, and return 1. */
+MYCO_OPTIONAL_RESULT static int set_integer_setting(
+    lua_State *L, int index, int *setting, int min, int max)
 {
     int new_value = luaL_optint(L, index, *setting);
     if (new_value < min || new_value > max)
@@ -287,7 +292,8 @@ static int set_integer_setting(lua_State *L, int index, int *setting, int min, i
     return 1;
 }
 
-static int set_on_off_setting(lua_State *L, int *setting, const char *extra_option)
+MYCO_OPTIONAL_RESULT static int set_on_off_setting(
+    lua_State *L, int *setting, const char *extra_option)
 {
     const char *const names[] = {"off", "on", extra_option, NULL};
     if (!lua_isnil(L, 1))

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "platform/optional_result.h"
 #include "platform/text.h"
 
 #define RETAINED_BUFFER_BYTES_MAX (64u * 1024) /* A larger buffer is freed between jobs. */
@@ -58,7 +59,8 @@ static void write_error(lua_State *L, const char *prefix, const char *script)
 
 /* ── Jobs ── They report a failure through the userdata argument of lua_cpcall(). */
 
-static int fail_job(lua_State *L, const char *prefix, const char *script)
+/* Always returns 0, the number of Lua results. */
+MYCO_OPTIONAL_RESULT static int fail_job(lua_State *L, const char *prefix, const char *script)
 {
     write_error(L, prefix, script);
     *(bool *)lua_touserdata(L, 1) = true;

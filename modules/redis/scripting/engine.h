@@ -5,8 +5,10 @@
 
 #include <lauxlib.h>
 #include <lua.h>
+#include <stdlib.h>
 
 #include "base/buf.h"
+#include "platform/optional_result.h"
 #include "redis/engine/script_engine.h"
 
 _Static_assert(LUA_VERSION_NUM == 501,
@@ -52,10 +54,11 @@ void *engine_allocate(void *engine, void *memory, size_t old_size, size_t size);
 void engine_begin_job(struct redis_engine *engine, struct redis_job *job);
 uint64_t engine_job_elapsed_ns(const struct redis_engine *engine);
 void engine_check_limits(lua_State *L); /* Raises an error if the job's time is up. */
-int engine_abort(lua_State *L, enum redis_job_outcome reason); /* never returns */
-struct myco_buf *engine_scratch(lua_State *L);                 /* Clears the buffer first. */
+_Noreturn int engine_abort(lua_State *L, enum redis_job_outcome reason);
+struct myco_buf *engine_scratch(lua_State *L); /* Clears the buffer first. */
 void engine_abort_if_buffer_failed(lua_State *L, const struct myco_buf *buf);
-int engine_push_scratch(lua_State *L); /* pushes the scratch buffer as a string; returns 1 */
+/* Pushes the scratch buffer as a string. Always returns 1. */
+MYCO_OPTIONAL_RESULT int engine_push_scratch(lua_State *L);
 
 /* ── sandbox.c ── */
 
@@ -79,7 +82,7 @@ extern const luaL_Reg engine_pattern_functions[]; /* for the table `string` */
 
 /* ── redis_call.c ── */
 
-int engine_raise(lua_State *L, const char *message); /* raises { err = "ERR message" } */
+_Noreturn int engine_raise(lua_State *L, const char *message); /* raises { err = "ERR message" } */
 
 /* ── register_function.c ── */
 
@@ -92,7 +95,7 @@ void engine_pop_and_encode_reply(lua_State *L, struct myco_buf *out); /* encodes
 /* Appends text to a one-line reply, with line breaks replaced by spaces. Adds no terminator. */
 void engine_write_line(struct myco_buf *out, const char *text);
 /* Pushes a table's field without using its metatable, and returns the field's type. */
-int engine_push_raw_field(lua_State *L, int table, const char *name);
+MYCO_OPTIONAL_RESULT int engine_push_raw_field(lua_State *L, int table, const char *name);
 /* Formats a number with the fewest digits that preserve it. Integers are written in full. */
 struct myco_slice engine_format_number(double number, char text[32]);
 int64_t engine_to_int64(double number); /* Truncates; INT64_MIN if out of range. */

@@ -72,7 +72,8 @@ int engine_string_format(lua_State *L)
 int engine_tonumber(lua_State *L)
 {
     int base = luaL_optint(L, 2, 10);
-    engine_call_original(L);
+    /* tonumber() returns one value. */
+    (void)engine_call_original(L);
     if (base != 10 && !lua_isnil(L, -1))
         lua_pushnumber(L, (lua_Number)strtoull(lua_tostring(L, 1), NULL, base));
     return 1;

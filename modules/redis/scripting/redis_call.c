@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/sha1.h"
+#include "platform/optional_result.h"
 #include "redis/scripting/engine.h"
 
 #define EMULATED_REDIS_VERSION  "7.2.4"
@@ -22,15 +23,17 @@ static int push_error(lua_State *L, const char *text)
     return 1;
 }
 
-static int push_generic_error(lua_State *L, const char *message)
+/* Returns the number of values that it has pushed. */
+MYCO_OPTIONAL_RESULT static int push_generic_error(lua_State *L, const char *message)
 {
     return push_error(L, lua_pushfstring(L, "ERR %s", message));
 }
 
-int engine_raise(lua_State *L, const char *message)
+_Noreturn int engine_raise(lua_State *L, const char *message)
 {
     push_generic_error(L, message);
-    return lua_error(L);
+    lua_error(L);
+    abort(); /* lua_error() does not return, but is not declared so. */
 }
 
 /* Converts an argument to a string. Numbers keep all digits, whereas Lua would write only 14. */
@@ -80,7 +83,8 @@ static int redis_call(lua_State *L)
 
 static int redis_pcall(lua_State *L)
 {
-    run_command(L);
+    /* An error reply is returned like any other. */
+    (void)run_command(L);
     return 1;
 }
 

@@ -87,13 +87,13 @@ static void on_lua_hook(lua_State *L, lua_Debug *activation)
         engine_check_limits(L);
 }
 
-int engine_abort(lua_State *L, enum redis_job_outcome reason)
+_Noreturn int engine_abort(lua_State *L, enum redis_job_outcome reason)
 {
     struct redis_engine *engine = engine_of(L);
     if (!engine->abort_reason) engine->abort_reason = reason;
     lua_sethook(L, on_lua_hook, LUA_MASKCOUNT, 1);
     lua_newuserdata(L, 1);
-    return 0;
+    abort(); /* The allocator now refuses all memory, so Lua has raised an error. */
 }
 
 void engine_check_limits(lua_State *L)

@@ -6,10 +6,10 @@
 
 void myco_module_init(const struct myco_allocator *allocator)
 {
-    /* Each Lua state calls this function. Calls after the first get MYCO_EBUSY, which is fine. */
     static myco_mutex mutex = MYCO_MUTEX_INIT;
     myco_mutex_lock(&mutex);
-    myco_set_allocator(allocator);
+    /* Each Lua state calls this function. Calls after the first get MYCO_EBUSY, which is fine. */
+    (void)myco_set_allocator(allocator);
     myco_mutex_unlock(&mutex);
 }
 

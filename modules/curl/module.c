@@ -8,6 +8,7 @@
 #include "base/clamp_size.h"
 #include "base/err.h"
 #include "curl/client.h"
+#include "sandbox/lua_numbers.h"
 
 #define SESSION_TYPE    "mycorrizal.curl.session"
 #define CONNECTIONS_MAX 4
@@ -71,12 +72,6 @@ static const char *request_string_field(lua_State *L, const char *name, size_t *
     return lua_tolstring(L, -1, size);
 }
 
-static lua_Integer integer_field(lua_State *L, const char *name)
-{
-    lua_getfield(L, 2, name);
-    return luaL_checkinteger(L, -1);
-}
-
 /* session:start(request, { name, value, … }): returns true, or nil, a message and a code. */
 static int start_request(lua_State *L)
 {
@@ -97,8 +92,8 @@ static int start_request(lua_State *L)
     request.ca_file = request_string_field(L, "ca", NULL);
     request.certificate = request_string_field(L, "certificate", NULL);
     request.key = request_string_field(L, "key", NULL);
-    request.response_max = myco_clamp_size(integer_field(L, "response_max"));
-    lua_Integer timeout_ms = integer_field(L, "timeout_ms");
+    request.response_max = myco_clamp_size(myco__u64_field(L, 2, "response_max"));
+    uint64_t timeout_ms = myco__u64_field(L, 2, "timeout_ms");
     request.total_timeout_ms = timeout_ms < INT_MAX ? (unsigned)timeout_ms : INT_MAX;
     request.body.data = request_string_field(L, "body", &request.body.size);
     lua_setiuservalue(L, 1, 1); /* Keeps the body alive while the client uses it. */

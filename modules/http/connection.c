@@ -40,7 +40,8 @@ static void record_sent_bytes(struct http_output *output, size_t size)
     size_t unsent_before = atomic_fetch_sub(&exchange->unsent_bytes, size);
     if (unsent_before - size < UNSENT_LOW_WATER_BYTES &&
         atomic_exchange(&exchange->wants_writable, false))
-        http_inbox_post(exchange->inbox, HTTP_EVENT_WRITABLE, exchange);
+        /* If the inbox is closed, no handler waits for the event. */
+        (void)http_inbox_post(exchange->inbox, HTTP_EVENT_WRITABLE, exchange);
 }
 
 /* Appends `output` to the write queue. Frees it and returns false if the response has ended. */
@@ -85,7 +86,8 @@ static void detach_exchange(struct http_connection *connection)
     exchange->connection = NULL;
     atomic_store(&exchange->is_disconnected, true);
     if (exchange->is_dispatched && !connection->is_handler_done)
-        http_inbox_post(exchange->inbox, HTTP_EVENT_DISCONNECTED, exchange);
+        /* If the inbox is closed, no handler waits for the event. */
+        (void)http_inbox_post(exchange->inbox, HTTP_EVENT_DISCONNECTED, exchange);
     http_exchange_unref(exchange);
 }
 
@@ -381,8 +383,8 @@ void http_connection_probe(struct http_connection *connection)
 /* Returns true if the client has met the minimum transfer rate, and restarts the timer. */
 static bool meets_min_transfer_rate(struct http_connection *connection)
 {
-    int timeout_ms = http_server_limits(connection->server)->timeout_ms;
-    bool has_progressed = connection->transferred_bytes >= (size_t)timeout_ms * BYTES_PER_MS_MIN;
+    uint64_t timeout_ms = http_server_limits(connection->server)->timeout_ms;
+    bool has_progressed = connection->transferred_bytes >= timeout_ms * BYTES_PER_MS_MIN;
     connection->transferred_bytes = 0;
     http_socket_set_timer(connection->socket, timeout_ms);
     return has_progressed;

@@ -27,7 +27,7 @@ struct http_connection {
     size_t scanned_bytes;
     struct http_body body;
     struct http_exchange *exchange; /* The current request; holds a reference */
-    int response_timeout_ms;        /* Time allowed for the response to start */
+    uint64_t response_timeout_ms;   /* Time allowed for the response to start */
     struct http_output *output_head, **output_tail;
     bool is_response_started; /* The handler has started its response */
     bool is_response_queued;  /* The last output of the response is queued */
@@ -70,7 +70,7 @@ bool http_websocket_on_timeout(struct http_connection *connection);
 
 struct http_limits {
     size_t head_size_max;
-    int timeout_ms, idle_timeout_ms;
+    uint64_t timeout_ms, idle_timeout_ms;
     bool is_closing;
 };
 const struct http_limits *http_server_limits(const struct http_server *server);
@@ -85,5 +85,5 @@ void http_socket_want_write(void *socket);
 void http_socket_write(void *socket, struct myco_slice bytes);
 bool http_socket_is_flushed(void *socket); /* No output is buffered, and no write has failed */
 void http_socket_set_reading(void *socket, bool is_enabled);
-void http_socket_set_timer(void *socket, int ms); /* Replaces the previous timer */
-void http_socket_shutdown_write(void *socket);    /* Half-closes the socket */
+void http_socket_set_timer(void *socket, uint64_t ms); /* Replaces the previous timer */
+void http_socket_shutdown_write(void *socket);         /* Half-closes the socket */

@@ -64,7 +64,8 @@ void http_exchange_unref(struct http_exchange *exchange)
     myco_race_release(exchange);
     if (atomic_fetch_sub(&exchange->refcount, 1) != 1) return;
     myco_race_acquire(exchange);
-    http_server_add_buffered(exchange->server, -(ptrdiff_t)exchange->charged_body_bytes);
+    /* This releases bytes, so the limit does not apply. */
+    (void)http_server_add_buffered(exchange->server, -(ptrdiff_t)exchange->charged_body_bytes);
     if (exchange->inbox) {
         remove_from_pending_count(exchange);
         http_inbox_unref(exchange->inbox);

@@ -4,20 +4,13 @@
 #include <lauxlib.h>
 
 #include "mycorrizal.h"
+#include "sandbox/lua_numbers.h"
 
 static inline struct myco_slice module_opt_slice(lua_State *L, int index)
 {
     struct myco_slice bytes;
     bytes.data = luaL_optlstring(L, index, "", &bytes.size);
     return bytes;
-}
-
-static inline lua_Integer module_integer_option(lua_State *L, const char *name)
-{
-    lua_getfield(L, 1, name);
-    lua_Integer value = luaL_checkinteger(L, -1);
-    lua_pop(L, 1);
-    return value;
 }
 
 /* Returns a string field of the first argument, or NULL. It is valid until the table changes. */

@@ -146,7 +146,7 @@ static int push_request(lua_State *L)
 /* A client would take a status below 200 for an interim response, and keep waiting. */
 static int check_final_status(lua_State *L)
 {
-    lua_Integer status = luaL_checkinteger(L, 2);
+    lua_Integer status = myco__check_i64(L, 2, "status");
     if (status < 200 || status > 999)
         luaL_error(L, "cannot respond with status %I: use a status from 200 to 999", status);
     return (int)status;
@@ -168,7 +168,8 @@ static int send_response(lua_State *L)
     int status = check_final_status(L);
     struct myco_slice headers = module_opt_slice(L, 3), body = module_opt_slice(L, 4);
     struct myco_buf bytes = {0};
-    http_write_response_head(&bytes, head, status, headers, body.size);
+    /* A body of known length does not need the connection to be closed. */
+    (void)http_write_response_head(&bytes, head, status, headers, body.size);
     if (http_response_has_body(head, status)) myco_buf_bytes(&bytes, body.data, body.size);
     check_complete(L, &bytes);
     http_server_count_response(responder->exchange->server, status);
@@ -250,7 +251,7 @@ static int consume_message(lua_State *L)
 {
     const struct responder *responder = luaL_checkudata(L, 1, EXCHANGE_METATABLE);
     if (responder->exchange)
-        http_exchange_consume_message(responder->exchange, (size_t)luaL_checkinteger(L, 2));
+        http_exchange_consume_message(responder->exchange, myco__check_size(L, 2, "size"));
     return 0;
 }
 
@@ -282,17 +283,17 @@ static int open_inbox(lua_State *L)
     struct myco_err err;
     struct http_options options = {
         .host = module_string_option(L, "host"),
-        .port = (int)module_integer_option(L, "port"),
+        .port = (int)myco__check_integer_field(L, 1, "port", 0, UINT16_MAX),
         .certificate = module_string_option(L, "certificate"),
         .key = module_string_option(L, "key"),
         .client_ca = module_string_option(L, "clients"),
-        .connections_max = (unsigned)module_integer_option(L, "connections"),
-        .head_size_max = myco_clamp_size(module_integer_option(L, "head")),
-        .buffered_max = myco_clamp_size(module_integer_option(L, "held")),
-        .timeout_ms = (int)module_integer_option(L, "patience"),
-        .idle_timeout_ms = (int)module_integer_option(L, "idle"),
+        .connections_max = myco__u32_field(L, 1, "connections"),
+        .head_size_max = myco_clamp_size(myco__u64_field(L, 1, "head")),
+        .buffered_max = myco_clamp_size(myco__u64_field(L, 1, "held")),
+        .timeout_ms = myco__u64_field(L, 1, "patience"),
+        .idle_timeout_ms = myco__u64_field(L, 1, "idle"),
     };
-    unsigned requests_max = (unsigned)module_integer_option(L, "requests");
+    unsigned requests_max = myco__u32_field(L, 1, "requests");
     struct http_inbox **inbox = lua_newuserdatauv(L, sizeof *inbox, 0);
     *inbox = NULL;
     luaL_setmetatable(L, INBOX_METATABLE);
@@ -333,10 +334,10 @@ static int push_address(lua_State *L)
 static int add_route(lua_State *L)
 {
     struct http_inbox *inbox = check_inbox(L);
-    unsigned id = (unsigned)luaL_checkinteger(L, 2);
+    unsigned id = myco__check_u32(L, 2, "id");
     const char *method = luaL_checkstring(L, 3), *pattern = luaL_checkstring(L, 4);
-    size_t body_max = myco_clamp_size(luaL_checkinteger(L, 5));
-    int timeout_ms = (int)luaL_checkinteger(L, 6);
+    size_t body_max = myco_clamp_size(myco__check_u64(L, 5, "body"));
+    uint64_t timeout_ms = myco__check_u64(L, 6, "patience");
     struct http_route *route = myco_alloc(sizeof *route);
     http_inbox_ref(inbox);
     *route = (struct http_route){.inbox = inbox,
@@ -351,7 +352,7 @@ static int add_route(lua_State *L)
 
 static int remove_route(lua_State *L)
 {
-    http_server_remove_route(check_inbox(L), (unsigned)luaL_checkinteger(L, 2));
+    http_server_remove_route(check_inbox(L), myco__check_u32(L, 2, "id"));
     return 0;
 }
 

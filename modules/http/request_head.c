@@ -4,9 +4,12 @@
 #include <string.h>
 
 #include "base/utf8.h"
+#include "platform/optional_result.h"
 #include "platform/text.h"
 
-static bool set_rejection(struct http_rejection *rejection, int status, const char *reason)
+/* Always returns false. */
+MYCO_OPTIONAL_RESULT static bool set_rejection(
+    struct http_rejection *rejection, int status, const char *reason)
 {
     *rejection = (struct http_rejection){status, reason};
     return false;

@@ -95,7 +95,9 @@ void http_write_error_response(struct myco_buf *out, const struct http_head *hea
     myco_buf_printf(&all_headers, "Content-Type: application/problem+json\r\n");
     if (status == 503) myco_buf_printf(&all_headers, "Retry-After: 1\r\n");
     myco_buf_bytes(&all_headers, headers.data, headers.size);
-    http_write_response_head(out, head, status, myco_buf_as_slice(&all_headers), (size_t)body_size);
+    /* A body of known length does not need the connection to be closed. */
+    (void)http_write_response_head(
+        out, head, status, myco_buf_as_slice(&all_headers), (size_t)body_size);
     if (http_response_has_body(head, status)) myco_buf_bytes(out, body, (size_t)body_size);
     myco_buf_free(&all_headers);
 }

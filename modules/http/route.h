@@ -12,7 +12,7 @@ struct http_route {
      * segment, and one that starts with "*" matches the rest of the path. */
     char *pattern;
     size_t body_size_max;
-    int timeout_ms; /* Time allowed for the response to start */
+    uint64_t timeout_ms; /* Time allowed for the response to start */
 };
 
 /* Returns true if `path`, which is still percent-encoded, matches `pattern`. */

@@ -2,6 +2,7 @@
  * server's lock, and then wake the server's thread (thread.c). */
 #include "http/server.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -148,7 +149,7 @@ void http_send_error(struct http_exchange *exchange, int status, const char *det
 static char *format_options(const struct http_options *options)
 {
     struct myco_buf text = {0};
-    myco_buf_printf(&text, "%s %s %s %u %zu %zu %d %d",
+    myco_buf_printf(&text, "%s %s %s %u %zu %zu %" PRIu64 " %" PRIu64,
         options->certificate ? options->certificate : "-", options->key ? options->key : "-",
         options->client_ca ? options->client_ca : "-", options->connections_max,
         options->head_size_max, options->buffered_max, options->timeout_ms,

@@ -11,9 +11,9 @@ struct http_options {
     const char *certificate, *key, *client_ca; /* PEM files, or NULL. A client CA enables mTLS. */
     unsigned connections_max;
     size_t head_size_max;
-    size_t buffered_max; /* Limit on the buffered bytes of all requests */
-    int timeout_ms;      /* For a request head, and for a slow client to make progress */
-    int idle_timeout_ms; /* Keep-alive timeout between requests */
+    size_t buffered_max;      /* Limit on the buffered bytes of all requests */
+    uint64_t timeout_ms;      /* For a request head, and for a slow client to make progress */
+    uint64_t idle_timeout_ms; /* Keep-alive timeout between requests */
 };
 
 struct http_server;

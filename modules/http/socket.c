@@ -219,10 +219,10 @@ static void on_timeout(uv_timer_t *timer)
     if (!http_connection_on_timeout(&socket->connection)) http_socket_close(socket);
 }
 
-void http_socket_set_timer(void *data, int ms)
+void http_socket_set_timer(void *data, uint64_t ms)
 {
     struct http_socket *socket = data;
-    uv_timer_start(&socket->timer, on_timeout, (uint64_t)ms, 0);
+    uv_timer_start(&socket->timer, on_timeout, ms, 0);
 }
 
 static void open_connection(struct http_socket *socket)
@@ -253,7 +253,8 @@ static void reject_immediately(struct http_socket *socket)
                                    "the server has too many open connections: retry later\n";
     atomic_fetch_add(&socket->server->rejected_count, 1);
     if (!socket->server->tls)
-        myco_os_socket_send(myco_os_socket_of(&socket->tcp), response, sizeof response - 1);
+        /* The connection is closed whether or not the client gets the reason. */
+        (void)myco_os_socket_send(myco_os_socket_of(&socket->tcp), response, sizeof response - 1);
     http_socket_close(socket);
 }
 

@@ -145,7 +145,8 @@ static int start_listening(
     if (rc)
         return myco_err_sys(
             err, myco_os_errno_from_uv(rc), "cannot listen on %s:%d", options->host, options->port);
-    myco_addr_from_sockaddr(&addr, &address);
+    bool is_ip_address = myco_addr_from_sockaddr(&addr, &address);
+    MYCO_ASSERT(is_ip_address);
     snprintf(server->address, sizeof server->address,
         strchr(options->host, ':') ? "[%s]:%d" : "%s:%d", options->host, addr.port);
     return 0;

@@ -53,7 +53,8 @@ static void dispatch_message(struct http_connection *connection)
     struct http_frame_parser *frames = &connection->frame_parser;
     size_t message_size = frames->message_payload.size + 1;
     size_t unread_bytes = atomic_fetch_add(&exchange->unread_bytes, message_size) + message_size;
-    http_inbox_post_message(exchange->inbox, exchange, &frames->message_payload,
+    /* If the inbox is closed, no handler is left to read the message. */
+    (void)http_inbox_post_message(exchange->inbox, exchange, &frames->message_payload,
         frames->message_opcode == HTTP_FRAME_TEXT);
     if (unread_bytes <= HTTP_UNREAD_HIGH_WATER) return;
     atomic_store(&exchange->is_paused, true);

@@ -5,6 +5,7 @@
 #include <uv.h>
 
 #include "base/err.h"
+#include "platform/optional_result.h"
 
 static inline int listener_parse_address(
     const char *host, int port, struct sockaddr_storage *address, struct myco_err *err)
@@ -17,7 +18,7 @@ static inline int listener_parse_address(
 }
 
 /* Formats the address as HOST:PORT, and returns the port. */
-static inline int listener_format_address(
+MYCO_OPTIONAL_RESULT static inline int listener_format_address(
     const struct sockaddr_storage *address, char *text, size_t size)
 {
     char host[INET6_ADDRSTRLEN] = "";

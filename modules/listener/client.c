@@ -269,6 +269,10 @@ void listener_resume(struct listener_client *client)
 
 void listener_start_tls(struct listener_client *client)
 {
+    struct listener *listener = client->listener;
+    struct myco_err err;
     listener_flush(client);
-    client->session = listener_session_new(client->listener->tls);
+    if (listener_tls_renew(listener->tls, &err))
+        listener->events.on_error(err.message, listener->events.data);
+    client->session = listener_session_new(listener->tls);
 }

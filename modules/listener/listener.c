@@ -65,8 +65,11 @@ static void on_connection(uv_stream_t *socket, int status)
         !myco_descriptors_admit(myco_os_socket_of(&client->socket), MYCO_DESCRIPTOR_CLIENT) ||
         listener->client_count > listener->options.clients_max) {
         const char *rejection = listener->options.rejection;
-        if (!is_framed)
-            myco_os_socket_send(myco_os_socket_of(&client->socket), rejection, strlen(rejection));
+        if (!is_framed) {
+            /* The connection is closed whether or not the client gets the reason. */
+            (void)myco_os_socket_send(
+                myco_os_socket_of(&client->socket), rejection, strlen(rejection));
+        }
         listener->rejected++;
         listener_disconnect(client);
         return;

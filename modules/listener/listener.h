@@ -33,7 +33,7 @@ struct listener_options {
     const char *certificate, *key, *clients; /* PEM files, not retained; NULL disables TLS */
     unsigned clients_max;
     const char *rejection;     /* static; sent without TLS to a surplus client of the main port */
-    unsigned write_timeout_ms; /* disconnect a client that reads nothing this long */
+    uint64_t write_timeout_ms; /* disconnect a client that reads nothing this long */
     bool greets_before_tls;    /* send a plain greeting, then listener_start_tls() */
 };
 
@@ -64,7 +64,8 @@ struct listener_events {
     /* Returns the number of bytes that it consumed. */
     size_t (*received)(struct listener_client *client, const uint8_t *bytes, size_t size);
     void (*closed)(struct listener_client *client); /* the last call; frees the protocol's state */
-    void (*on_freed)(void *data);                   /* the listener has been freed */
+    void (*on_error)(const char *message, void *data); /* the certificate cannot be reloaded */
+    void (*on_freed)(void *data);                      /* the listener has been freed */
     void *data;
 };
 

@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "bridge/module_calls.h"
 #include "http/lua_arguments.h"
+#include "platform/optional_result.h"
 
 /* The first member of a protocol's own binding, which adds its callbacks. It is freed once the
  * userdata is garbage-collected and the server has finished closing. */
@@ -96,7 +97,8 @@ static inline int listener_add_traceback(lua_State *L)
 
 /* Calls the Lua function that is on the stack with its `count` arguments, and passes any error to
  * the error callback. Returns true if the function returns a true value. */
-static inline bool listener_call_lua(const struct listener_binding *binding, int count)
+MYCO_OPTIONAL_RESULT static inline bool listener_call_lua(
+    const struct listener_binding *binding, int count)
 {
     lua_State *L = binding->L;
     int handler_index = lua_gettop(L) - count;
@@ -124,6 +126,17 @@ static inline void listener_binding_on_closed(void *data)
     }
     lua_rawgeti(binding->L, LUA_REGISTRYINDEX, binding->on_closed);
     listener_call_lua(binding, 0);
+}
+
+/* Passes the reason why the certificate cannot be reloaded to the error callback. */
+static inline void listener_report_reload_error(const char *message, void *data)
+{
+    const struct listener_binding *binding = data;
+    if (!binding->L) return;
+    lua_rawgeti(binding->L, LUA_REGISTRYINDEX, binding->on_error);
+    lua_pushfstring(
+        binding->L, "cannot reload the certificate; still using the previous one: %s", message);
+    listener_call_lua(binding, 1);
 }
 
 /* Detaches the userdata in argument 1, whose server is closed or closing, for __gc. on_closed is

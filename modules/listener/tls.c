@@ -55,9 +55,7 @@ int listener_tls_renew(struct listener_tls *tls, struct myco_err *err)
 
 struct listener_tls_session *listener_session_new(struct listener_tls *tls)
 {
-    struct myco_err err; /* Ignored: if reloading fails, the old certificate stays in use. */
     struct listener_tls_session *session = myco_alloc(sizeof *session);
-    listener_tls_renew(tls, &err);
     session->ssl = SSL_new(tls->context);
     session->incoming = BIO_new(BIO_s_mem());
     session->outgoing = BIO_new(BIO_s_mem());
@@ -91,7 +89,7 @@ static void drain_output(struct listener_tls_session *session, struct myco_buf *
     long output_size = BIO_get_mem_data(session->outgoing, &bytes);
     if (output_size <= 0) return;
     myco_buf_bytes(out, bytes, (size_t)output_size);
-    (void)BIO_reset(session->outgoing);
+    (void)BIO_reset(session->outgoing); /* Emptying a memory buffer cannot fail. */
 }
 
 static bool is_retryable(const struct listener_tls_session *session, int rc)

@@ -11,7 +11,8 @@ struct listener_tls_session;
 struct listener_tls *listener_tls_new(
     const char *certificate, const char *key, const char *clients, struct myco_err *err);
 void listener_tls_free(struct listener_tls *tls);
-/* Reloads changed files, as listener_session_new() also does. Call it first to learn of an error. */
+/* Reloads changed files. Call it before each new session. After an error, which the caller must
+ * report, the previous certificate stays in use. */
 int listener_tls_renew(struct listener_tls *tls, struct myco_err *err);
 struct listener_tls_session *listener_session_new(struct listener_tls *tls);
 void listener_session_free(struct listener_tls_session *session);

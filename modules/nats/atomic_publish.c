@@ -176,7 +176,8 @@ static void mark_last_message(struct nats_batch *batch, struct myco_err *err)
     nats_write_headers(&text, last_message);
     if (text.size >= 2) text.size -= 2; /* Removes the final empty line. */
     myco_buf_printf(&text, "Nats-Batch-Commit: 1\r\n\r\n");
-    nats_convert_headers(&encoded, myco_buf_unchecked_slice(&text),
+    /* The caller finds a failure in `err`. */
+    (void)nats_convert_headers(&encoded, myco_buf_unchecked_slice(&text),
         has_sender_header ? nats_batch_copy_bytes(batch, sender_id).data : NULL, err);
     if (text.failed || encoded.failed) myco_err(err, MYCO_ENOMEM, "out of memory for the batch");
     last_message->headers = nats_batch_copy_bytes(batch, myco_buf_unchecked_slice(&encoded));

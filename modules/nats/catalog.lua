@@ -139,7 +139,7 @@ local function build_config(source, class)
   local config <const> = request_fields.validate(request_fields.STREAM, requested_config, "stream_config")
   config.name, config.subjects = source.name, Catalog.subjects_of(record)
   if metadata and metadata.version == record.version then return config end
-  config.max_age = record.ttl_ms * 1000000
+  config.max_age = wire.ms_to_ns(record.ttl_ms)
   config.max_msgs = wire.to_jetstream_limit(math.tointeger(source.options.entries))
   config.max_bytes = wire.to_jetstream_limit(text.size_bytes(source.options.size))
   if record.replicas ~= 1 then config.num_replicas = math.min(record.replicas + 1, 5) end

@@ -7,6 +7,7 @@
 #include "base/hash.h"
 #include "nats/binding.h"
 #include "nats/consumer.h"
+#include "platform/optional_result.h"
 
 #define CONSUMER_METATABLE "mycorrizal.nats.consumer"
 
@@ -23,11 +24,6 @@ static struct nats_consumer *check_consumer(lua_State *L)
     return handle->consumer;
 }
 
-static uint64_t opt_integer(lua_State *L, int index)
-{
-    return (uint64_t)luaL_optinteger(L, index, 0);
-}
-
 static int push_config_field(lua_State *L, const char *name)
 {
     luaL_checkstack(L, 1, name);
@@ -42,9 +38,10 @@ static uint64_t deadline_after(const struct nats_consumer *consumer, uint64_t ms
     return ms ? nats_consumer_now_ms(consumer) + ms + 2 : 0;
 }
 
-/* Calls `method`(text, first, second) of the consumer's Lua object. A NULL `text` is omitted. */
-static bool call_owner_method(const struct consumer_handle *handle, const char *method,
-    const char *text, uint64_t first, uint64_t second)
+/* Calls `method`(text, first, second) of the consumer's Lua object. A NULL `text` is omitted.
+ * Returns whether the method returned a true value. Errors go to the server's error callback. */
+MYCO_OPTIONAL_RESULT static bool call_owner_method(const struct consumer_handle *handle,
+    const char *method, const char *text, uint64_t first, uint64_t second)
 {
     lua_State *L = nats_lua_state(handle->consumer->server);
     if (!L || !lua_checkstack(L, LUA_MINSTACK)) return false;
@@ -104,19 +101,20 @@ static int configure_consumer(lua_State *L)
         strcmp(module_opt_slice(L, push_config_field(L, "replay_policy")).data, "original") == 0;
     config->sample_percent =
         strtoul(module_opt_slice(L, push_config_field(L, "sample_freq")).data, NULL, 10);
-    config->max_waiting = opt_integer(L, push_config_field(L, "max_waiting"));
-    config->max_batch = opt_integer(L, push_config_field(L, "max_batch"));
-    config->max_bytes = opt_integer(L, push_config_field(L, "max_bytes"));
-    config->max_expires_ms = nats_ns_to_ms(opt_integer(L, push_config_field(L, "max_expires")));
-    config->heartbeat_ms = nats_ns_to_ms(opt_integer(L, push_config_field(L, "idle_heartbeat")));
-    config->pin_ttl_ms = nats_ns_to_ms(opt_integer(L, push_config_field(L, "priority_timeout")));
+    config->max_waiting = myco__u64_field(L, 2, "max_waiting");
+    config->max_batch = myco__u64_field(L, 2, "max_batch");
+    config->max_bytes = myco__u64_field(L, 2, "max_bytes");
+    config->max_expires_ms = nats_ns_to_ms(myco__u64_field(L, 2, "max_expires"));
+    config->heartbeat_ms = nats_ns_to_ms(myco__u64_field(L, 2, "idle_heartbeat"));
+    config->pin_ttl_ms = nats_ns_to_ms(myco__u64_field(L, 2, "priority_timeout"));
     config->priority_policy = (enum nats_priority_policy)luaL_checkoption(
         L, push_config_field(L, "priority_policy"), "none", priority_policies);
     snprintf(config->priority_groups, sizeof config->priority_groups, "%s", luaL_checkstring(L, 3));
-    config->bytes_per_ms = (double)opt_integer(L, push_config_field(L, "rate_limit_bps")) / 8000;
+    config->bytes_per_ms = (double)myco__u64_field(L, 2, "rate_limit_bps") / 8000;
+    uint64_t max_msg_size = myco__opt_u64(L, 5, "max_msg_size", 0);
     config->burst_size =
-        (double)(opt_integer(L, 5) ? opt_integer(L, 5) : consumer->server->options.payload_max);
-    config->paused_until_ms = deadline_after(consumer, opt_integer(L, 4));
+        (double)(max_msg_size ? max_msg_size : consumer->server->options.payload_max);
+    config->paused_until_ms = deadline_after(consumer, myco__opt_u64(L, 4, "pause_ms", 0));
     myco_map_free(&consumer->allowed_users); /* A new configuration may need more permissions. */
     nats_consumer_wake(consumer);
     return 0;
@@ -126,8 +124,8 @@ static int configure_consumer(lua_State *L)
 static int set_position(lua_State *L)
 {
     struct nats_consumer *consumer = check_consumer(L);
-    consumer->sequence = opt_integer(L, 2);
-    consumer->offset = opt_integer(L, 3);
+    consumer->sequence = myco__opt_u64(L, 2, "sequence", 0);
+    consumer->offset = myco__opt_u64(L, 3, "offset", 0);
     if (!consumer->sequence) memset(&consumer->replay, 0, sizeof consumer->replay);
     return 0;
 }
@@ -164,7 +162,7 @@ static int handle_request(lua_State *L)
 {
     struct nats_consumer *consumer = check_consumer(L);
     struct listener_client *client =
-        listener_find_client(consumer->server->listener, opt_integer(L, 2));
+        listener_find_client(consumer->server->listener, myco__opt_u64(L, 2, "id", 0));
     struct myco_msg msg = {.subject = module_opt_slice(L, 3),
         .reply = module_opt_slice(L, 4),
         .data = module_opt_slice(L, 5)};
@@ -196,8 +194,8 @@ static int set_push_role(lua_State *L)
 /* attach(member or nil, filter, latest_at or nil, is_unindexed): starts reading the stream. */
 static int attach_stream(lua_State *L)
 {
-    struct nats_consumer_feed_options options = {
-        lua_touserdata(L, 2), luaL_checkstring(L, 3), opt_integer(L, 4), lua_toboolean(L, 5)};
+    struct nats_consumer_feed_options options = {lua_touserdata(L, 2), luaL_checkstring(L, 3),
+        myco__opt_u64(L, 4, "latest_at", 0), lua_toboolean(L, 5)};
     nats_feed_attach(check_consumer(L)->feed, &options);
     return 0;
 }
@@ -218,8 +216,8 @@ static int add_message(lua_State *L)
     struct nats_feed_entry entry = {.msg = {.subject = module_opt_slice(L, 2),
                                         .headers = module_opt_slice(L, 3),
                                         .data = module_opt_slice(L, 4)},
-        .offset = opt_integer(L, 5),
-        .time_ms = opt_integer(L, 6),
+        .offset = myco__opt_u64(L, 5, "offset", 0),
+        .time_ms = myco__opt_u64(L, 6, "time_ms", 0),
         .delivery_attempt = 1};
     nats_feed_add(check_consumer(L)->feed, &entry);
     return 0;
@@ -228,7 +226,7 @@ static int add_message(lua_State *L)
 /* ready(remaining): allows delivery of the added messages. `remaining` counts those yet to come. */
 static int mark_page_ready(lua_State *L)
 {
-    nats_feed_page_ready(check_consumer(L)->feed, opt_integer(L, 2));
+    nats_feed_page_ready(check_consumer(L)->feed, myco__opt_u64(L, 2, "pending", 0));
     return 0;
 }
 
@@ -244,7 +242,7 @@ static int set_pinned_client(lua_State *L)
 {
     struct nats_consumer *consumer = check_consumer(L);
     nats_priority_set_pin(consumer, luaL_checkstring(L, 2),
-        deadline_after(consumer, opt_integer(L, 3)), lua_toboolean(L, 4));
+        deadline_after(consumer, myco__opt_u64(L, 3, "ttl_ms", 0)), lua_toboolean(L, 4));
     return 0;
 }
 
@@ -252,8 +250,8 @@ static int set_pinned_client(lua_State *L)
 static int set_backlog(lua_State *L)
 {
     struct nats_consumer *consumer = check_consumer(L);
-    consumer->backlog.pending = opt_integer(L, 2);
-    consumer->backlog.ack_pending = opt_integer(L, 3);
+    consumer->backlog.pending = myco__opt_u64(L, 2, "pending", 0);
+    consumer->backlog.ack_pending = myco__opt_u64(L, 3, "ack_pending", 0);
     nats_feed_set_unfetched(consumer->feed, consumer->backlog.pending);
     nats_consumer_wake(consumer);
     return 0;

@@ -82,11 +82,12 @@ bool nats_feed_peek(struct nats_feed *feed, struct nats_feed_entry *entry, uint6
     return true;
 }
 
-/* Acknowledges a message, ignoring errors: the next fetch reports a closed stream or node. */
 static void ack_offset(const struct nats_feed *feed, uint64_t offset)
 {
-    if (feed->group_member)
-        module_calls_of(feed)->ack(feed->group_member, &(struct myco_position){0, offset});
+    if (feed->group_member) {
+        /* The next fetch reports a closed stream or node. */
+        (void)module_calls_of(feed)->ack(feed->group_member, &(struct myco_position){0, offset});
+    }
 }
 
 void nats_feed_mark_delivered(struct nats_feed *feed, const struct nats_feed_entry *entry)

@@ -132,9 +132,11 @@ static void send_no_responders(struct nats_client *client, struct myco_slice rep
     struct nats_server *server = client->server;
     struct myco_msg msg = {.subject = reply};
     myco_buf_clear(&server->bus_headers);
-    nats_convert_headers(&server->bus_headers, myco_str("NATS/1.0 503\r\n\r\n"), NULL, NULL);
+    int rc =
+        nats_convert_headers(&server->bus_headers, myco_str("NATS/1.0 503\r\n\r\n"), NULL, NULL);
     msg.headers = myco_buf_as_slice(&server->bus_headers);
-    server->options.calls->try_deliver(server->options.node, &msg, NULL, NULL);
+    if (!rc) rc = server->options.calls->try_deliver(server->options.node, &msg, NULL, NULL);
+    if (rc) server->stats.dropped++;
 }
 
 /* Fails one message. The error is phrased as a permissions violation, because clients close their
@@ -216,7 +218,8 @@ static void publish_for_tracing(struct nats_client *client, struct myco_msg msg)
 {
     const struct nats_options *options = &client->server->options;
     if (client->is_unrestricted && !client->wants_no_echo)
-        options->calls->try_publish(options->node, &msg, NULL, NULL);
+        /* A subscriber without capacity must not delay or fail the request. */
+        (void)options->calls->try_publish(options->node, &msg, NULL, NULL);
 }
 
 /* Passes a put on $KV.`key` to the subscribers. Storing it reports what is wrong with it. */

@@ -35,7 +35,7 @@ local function read_limits(options)
   for _, name in ipairs { "patience", "ping", "stall", "lame_duck" } do
     local duration_ms <const>, message, code = text.parse_duration(options[name])
     if not duration_ms then return nil, ("option %s: %s"):format(name, message), code end
-    limits[name] = duration_ms
+    limits[name] = math.ceil(duration_ms)
   end
   for _, name in ipairs { "payload", "unread" } do
     local size_bytes <const>, message = core.size(options[name])

@@ -87,7 +87,8 @@ static struct kv_request *new_kv_request(struct nats_client *client, const struc
     if (!request) return NULL;
     *request = (struct kv_request){.server = client->server, .client_id = client->conn.id};
     nats_copy_request(&request->msg, request->bytes, msg);
-    parse_kv_subject(request->msg.subject, &is_put, &request->bucket, &request->key);
+    /* The caller has parsed the original of this subject. */
+    (void)parse_kv_subject(request->msg.subject, &is_put, &request->bucket, &request->key);
     listener_ref(client->server->listener);
     return request;
 }

@@ -9,6 +9,7 @@
 #include "nats/binding.h"
 #include "nats/consumer.h"
 #include "nats/websocket.h"
+#include "sandbox/lua_numbers.h"
 #include "sandbox/lua_values.h"
 #include "stream/subjects.h"
 
@@ -120,21 +121,21 @@ static int open_server(lua_State *L)
 {
     struct myco_err err = {0};
     struct listener_options listener_options = {.host = module_string_option(L, "host"),
-        .port = (int)module_integer_option(L, "port"),
+        .port = (int)myco__check_integer_field(L, 1, "port", 0, UINT16_MAX),
         .certificate = module_string_option(L, "certificate"),
         .key = module_string_option(L, "key"),
         .clients = module_string_option(L, "authorities"),
-        .clients_max = myco_descriptors_raise_limit((unsigned)module_integer_option(L, "clients")),
-        .write_timeout_ms = (unsigned)module_integer_option(L, "patience"),
+        .clients_max = myco_descriptors_raise_limit(myco__u32_field(L, 1, "clients")),
+        .write_timeout_ms = myco__u64_field(L, 1, "patience"),
         .rejection = "INFO {}\r\n-ERR 'maximum connections exceeded'\r\n",
         .greets_before_tls = true};
     struct nats_options options = {.calls = listener_pointer_option(L, "calls"),
         .node = listener_pointer_option(L, "node"),
-        .payload_max = myco_clamp_size(module_integer_option(L, "payload")),
-        .unread_bytes_max = myco_clamp_size(module_integer_option(L, "unread")),
-        .subscriptions_max = (unsigned)module_integer_option(L, "subscriptions"),
-        .ping_interval_ms = (unsigned)module_integer_option(L, "ping"),
-        .stall_timeout_ms = (unsigned)module_integer_option(L, "stall")};
+        .payload_max = myco_clamp_size(myco__u64_field(L, 1, "payload")),
+        .unread_bytes_max = myco_clamp_size(myco__u64_field(L, 1, "unread")),
+        .subscriptions_max = myco__u32_field(L, 1, "subscriptions"),
+        .ping_interval_ms = myco__u64_field(L, 1, "ping"),
+        .stall_timeout_ms = myco__u64_field(L, 1, "stall")};
     uv_loop_t *loop = listener_pointer_option(L, "loop");
     struct server_binding callbacks = {.on_connect = listener_callback_option(L, "on_connect"),
         .check_permission = listener_callback_option(L, "may"),
@@ -148,6 +149,7 @@ static int open_server(lua_State *L)
         .allows_origin = allows_origin,
         .request = on_request,
         .subscribed = on_subscribed,
+        .on_error = listener_report_reload_error,
         .closed = listener_binding_on_closed,
         .data = binding};
     struct nats_server *server = nats_open(loop, &listener_options, &options, &events, &err);
@@ -168,9 +170,9 @@ static int close_server(lua_State *L)
 
 static int gc_server(lua_State *L)
 {
-    close_server(L);
+    int result_count = close_server(L);
     listener_binding_collect(L, SERVER_METATABLE);
-    return 0;
+    return result_count;
 }
 
 static int push_address(lua_State *L)
@@ -186,7 +188,7 @@ static int listen_websocket(lua_State *L)
 {
     struct nats_server *server = nats_check_server(L);
     const char *host = luaL_checkstring(L, 2);
-    int port = (int)luaL_checkinteger(L, 3);
+    int port = (int)myco__check_integer(L, 3, "port", 0, UINT16_MAX);
     struct myco_err err = {0};
     if (listener_listen_framed(server->listener, host, port, &nats_websocket_framing, &err)) {
         lua_pushnil(L);
@@ -216,7 +218,7 @@ static int stop_listening(lua_State *L)
 static int drain_clients(lua_State *L)
 {
     struct nats_server *server = nats_check_server(L);
-    nats_drain_clients(server, (size_t)luaL_checkinteger(L, 2));
+    nats_drain_clients(server, myco__check_size(L, 2, "count"));
     lua_pushinteger(L, server->listener->client_count);
     return 1;
 }
@@ -269,7 +271,7 @@ static int push_purge_counts(lua_State *L)
 /* Returns the client whose ID is argument 2, or NULL if it has disconnected. */
 static struct nats_client *find_client(lua_State *L)
 {
-    return nats_find_client(nats_check_server(L), (uint64_t)luaL_checkinteger(L, 2));
+    return nats_find_client(nats_check_server(L), (uint64_t)myco__check_i64(L, 2, "id"));
 }
 
 /* admit(client_id, user, since, is_unrestricted, connect_options): accepts a client's CONNECT. */
@@ -278,7 +280,7 @@ static int admit_client(lua_State *L)
     struct nats_client *client = find_client(L);
     luaL_checktype(L, 6, LUA_TTABLE);
     struct nats_admit_options admission = {.user = luaL_checkstring(L, 3),
-        .credentials_set_ms = (uint64_t)luaL_checkinteger(L, 4),
+        .credentials_set_ms = (uint64_t)myco__check_i64(L, 4, "since"),
         .is_unrestricted = lua_toboolean(L, 5),
         .is_verbose = listener_boolean_field(L, 6, "verbose"),
         .wants_headers = listener_boolean_field(L, 6, "headers"),
@@ -333,7 +335,7 @@ static int push_clients(lua_State *L)
 static int end_request(lua_State *L)
 {
     struct nats_client *client = find_client(L);
-    size_t request_size = (size_t)luaL_checkinteger(L, 3);
+    size_t request_size = myco__check_size(L, 3, "size");
     if (client) nats_end_in_flight_operation(client, request_size);
     return 0;
 }
@@ -351,7 +353,7 @@ static int mark_requests_started(lua_State *L)
 static int register_bucket(lua_State *L)
 {
     nats_register_bucket(nats_check_server(L), luaL_checkstring(L, 2), lua_touserdata(L, 3),
-        lua_touserdata(L, 4), (size_t)luaL_optinteger(L, 5, 0));
+        lua_touserdata(L, 4), myco_clamp_size(myco__opt_u64(L, 5, "max_msg_size", 0)));
     return 0;
 }
 
@@ -361,7 +363,7 @@ static int register_purgeable_stream(lua_State *L)
 {
     struct nats_purgeable_stream stream = {.stream = lua_touserdata(L, 3),
         .metadata = lua_touserdata(L, 4),
-        .metadata_version = (uint64_t)luaL_optinteger(L, 6, 0)};
+        .metadata_version = (uint64_t)myco__opt_i64(L, 6, "version", 0)};
     snprintf(stream.metadata_key, sizeof stream.metadata_key, "%s", luaL_optstring(L, 5, ""));
     nats_register_purgeable_stream(
         nats_check_server(L), luaL_checkstring(L, 2), stream.stream ? &stream : NULL);

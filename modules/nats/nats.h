@@ -17,6 +17,7 @@
 #include "base/map.h"
 #include "bridge/module_calls.h"
 #include "listener/listener.h"
+#include "platform/optional_result.h"
 #include "platform/text.h"
 
 enum {
@@ -48,6 +49,7 @@ struct nats_events {
     void (*subscribed)(struct myco_slice subject, void *data);
     /* Returns true if a web page from this origin may open a WebSocket. */
     bool (*allows_origin)(struct myco_slice origin, void *data);
+    void (*on_error)(const char *message, void *data); /* The certificate cannot be reloaded. */
     void (*closed)(void *data);
     void *data;
 };
@@ -57,8 +59,8 @@ struct nats_options {
     struct myco *node;
     size_t payload_max, unread_bytes_max;
     unsigned subscriptions_max; /* Per client. */
-    unsigned ping_interval_ms;  /* Silence after which a client is sent a PING. */
-    unsigned stall_timeout_ms;  /* Longest pause of a publisher for a slow subscriber; 0: never. */
+    uint64_t ping_interval_ms;  /* Silence after which a client is sent a PING. */
+    uint64_t stall_timeout_ms;  /* Longest pause of a publisher for a slow subscriber; 0: never. */
 };
 
 struct nats_stats {
@@ -156,7 +158,9 @@ static inline uint64_t nats_hash_slice(struct myco_slice text)
     return myco_hash(text.data, text.size);
 }
 
-static inline bool nats_skip_prefix(struct myco_slice *text, struct myco_slice prefix)
+/* Removes `prefix` if the text starts with it, and returns whether it did. */
+MYCO_OPTIONAL_RESULT static inline bool nats_skip_prefix(
+    struct myco_slice *text, struct myco_slice prefix)
 {
     if (text->size < prefix.size || memcmp(text->data, prefix.data, prefix.size) != 0) return false;
     *text = myco_bytes((const char *)text->data + prefix.size, text->size - prefix.size);

@@ -14,6 +14,7 @@
 
 #include "base/json.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "nats/consumer.h"
 
 #define ANNOUNCEMENT_SUBJECT NATS_INTERNAL_PREFIX "pull"
@@ -250,8 +251,9 @@ static void resubmit(struct nats_client *client, const struct listing *listing, 
         "{\"batch\":%" PRIu64 ",\"max_bytes\":%" PRIu64 ",\"expires\":%" PRIu64
         ",\"idle_heartbeat\":%" PRIu64 ",\"no_wait\":%s,\"min_pending\":%" PRIu64
         ",\"min_ack_pending\":%" PRIu64 ",\"priority\":%" PRIu64 ",\"group\":",
-        pull->batch, pull->max_bytes, expires_ms * 1000000, heartbeat_ms * 1000000,
-        pull->no_wait ? "true" : "false", pull->min_pending, pull->min_ack_pending, pull->priority);
+        pull->batch, pull->max_bytes, min_u64(expires_ms * 1000000, INT64_MAX),
+        min_u64(heartbeat_ms * 1000000, INT64_MAX), pull->no_wait ? "true" : "false",
+        pull->min_pending, pull->min_ack_pending, pull->priority);
     myco_buf_json(&json, pull->group, strlen(pull->group));
     myco_buf_printf(&json, ",\"id\":");
     myco_buf_json(&json, pull->pin_id, strlen(pull->pin_id));

@@ -73,6 +73,12 @@ static void on_ping_timer(uv_timer_t *timer)
     }
 }
 
+static void on_listener_error(const char *message, void *data)
+{
+    const struct nats_server *server = data;
+    server->events.on_error(message, server->events.data);
+}
+
 static void on_listener_closed(void *data)
 {
     struct nats_server *server = data;
@@ -100,6 +106,7 @@ struct nats_server *nats_open(uv_loop_t *loop, const struct listener_options *li
         .opened = on_client_opened,
         .received = nats_parse_input,
         .closed = on_client_closed,
+        .on_error = on_listener_error,
         .on_freed = on_listener_closed,
         .data = server};
     server->options = *options;

@@ -78,14 +78,14 @@ end
 ---@param config table
 function Stream.update_config(options, config)
   local dedupe_ms <const> = math.tointeger(text.duration_ms(options.dedupe))
-  if dedupe_ms > 0 then config.duplicate_window = dedupe_ms * 1000000 end
+  if dedupe_ms > 0 then config.duplicate_window = wire.ms_to_ns(dedupe_ms) end
   config.discard = options.eviction == "none" and "new" or "old"
   config.max_msgs_per_subject = wire.to_jetstream_limit(math.tointeger(options.per_subject))
   config.max_msg_size = wire.to_jetstream_limit(text.size_bytes(options.message_size))
   config.allow_rollup_hdrs = options.rollup == "yes" or nil
   config.discard_new_per_subject = options.subject_eviction == "none" or nil
   local marker_ms <const> = math.tointeger(text.duration_ms(options.marker_ttl))
-  config.subject_delete_marker_ttl = marker_ms > 0 and marker_ms * 1000000 or nil
+  config.subject_delete_marker_ttl = marker_ms > 0 and wire.ms_to_ns(marker_ms) or nil
   config.first_seq = options.first_offset ~= "0" and math.tointeger(options.first_offset) or nil
   for retention, keep in pairs(KEEP_BY_RETENTION) do
     if options.keep == keep then config.retention = retention end

@@ -77,6 +77,11 @@ function M.ms_until(time) return time and math.max(math.ceil((text.read_time(tim
 ---@return integer
 function M.ns_to_ms(ns) return -(-ns // 1000000) end
 
+--- Converts a duration for a client. One that is too long for JetStream becomes its longest, about 292 years.
+---@param ms integer
+---@return integer ns
+function M.ms_to_ns(ms) return ms > math.maxinteger // 1000000 and math.maxinteger or ms * 1000000 end
+
 --- Converts a limit option to JetStream's form, in which "no limit" is -1 instead of 0.
 ---@param number integer?
 ---@return integer

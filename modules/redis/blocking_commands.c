@@ -29,7 +29,8 @@ static void wrap_blocking_command_with_ticket(
         redis_node_id(connection->server), connection->wait_ticket, connection->wait.has_waited};
     char text[24];
     int64_t argument_count = 0;
-    redis_read_header(&in, '*', &argument_count);
+    /* The command was stored as a RESP array. */
+    (void)redis_read_header(&in, '*', &argument_count);
     myco_resp_array(out, (size_t)argument_count + 4);
     myco_resp_bytes(out, myco_str(name));
     for (size_t i = 0; i < 3; i++) {
@@ -39,13 +40,14 @@ static void wrap_blocking_command_with_ticket(
     myco_buf_bytes(out, in.at, myco_read_left(&in));
 }
 
-/* Leaves the primary's queue of blocked clients. If this request is lost, the place times out. */
+/* Leaves the primary's queue of blocked clients. */
 static void leave_blocked_client_queue(struct redis_connection *connection)
 {
     struct redis_server *server = connection->server;
     struct myco_septum *septum = server->is_closing ? NULL : connection->request_septum;
     if (connection->cancel_wait_command.size && !connection->cancel_wait_command.failed && septum)
-        server->calls->run_redis(septum, myco_buf_as_slice(&connection->cancel_wait_command),
+        /* If this request is refused or lost, the place in the queue times out. */
+        (void)server->calls->run_redis(septum, myco_buf_as_slice(&connection->cancel_wait_command),
             MYCO_REDIS_READS, server->options.primary_wait_ms, NULL, NULL);
 }
 

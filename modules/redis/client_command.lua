@@ -146,6 +146,7 @@ function handlers.pause(self, client, timeout, mode)
   if word ~= "all" and word ~= "write" then return reply.error "ERR CLIENT PAUSE mode must be WRITE or ALL" end
   if not timeout_ms then return reply.error "ERR timeout is not an integer or out of range" end
   if timeout_ms < 0 then return reply.error "ERR timeout is negative" end
+  if timeout_ms > math.maxinteger - math.ceil(loop.wall_ms()) then return reply.error "ERR timeout is out of range" end
   local error_reply <const> = self.auth:deny_unless_manager(client, "CLIENT PAUSE")
   if not error_reply then self.server:pause(word, timeout_ms) end
   return error_reply or OK_REPLY

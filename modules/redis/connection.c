@@ -260,10 +260,14 @@ void redis_connection_accept(struct redis_server *server)
         server->connection_count > server->options.connections_max) {
         static const char error[] = "-ERR max number of clients reached\r\n";
         server->counts.rejected++;
-        if (!server->tls) myco_os_socket_send(connection->fd, error, sizeof error - 1);
+        /* The connection is closed whether or not the client gets the reason. */
+        if (!server->tls) (void)myco_os_socket_send(connection->fd, error, sizeof error - 1);
         redis_connection_close(connection);
         return;
     }
+    struct myco_err err;
+    if (server->tls && listener_tls_renew(server->tls, &err))
+        server->callbacks.on_error(err.message, server->callbacks.data);
     if (server->tls) connection->session = listener_session_new(server->tls);
     redis_connection_update_reading(connection);
 }

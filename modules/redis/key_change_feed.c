@@ -37,7 +37,7 @@ void redis_change_feed_start(struct redis_server *server, unsigned number)
     if (database->watch || !database->septum || !database->watch_user_count || server->is_closing)
         return;
     /* Errors are ignored: this fails only while the node closes, when changes no longer matter. */
-    server->calls->watch_keys(
+    (void)server->calls->watch_keys(
         database->septum, myco_bytes(NULL, 0), on_watch_page, database, &database->watch, NULL);
 }
 

@@ -7,6 +7,8 @@ endfunction()
 myco_redis_layer(formats NEEDS base)
 myco_redis_layer(engine NEEDS redis_formats core LIBS m)
 myco_redis_layer(rdb NEEDS redis_formats LIBS PkgConfig::MYCO_LUA)
+# For sandbox/lua_numbers.h, which is all inline, so the module need not link the sandbox.
+target_include_directories(myco_redis_rdb PRIVATE ${PROJECT_SOURCE_DIR}/runtime/bridge)
 myco_builtin_module(redis-engine LAYERS redis_engine redis_formats ENTRIES redis_engine_entry)
 myco_builtin_module(rdb LAYERS redis_rdb redis_formats ENTRIES luaopen_rdb)
 

@@ -5,7 +5,7 @@
 static int set_healthy_for_ms(lua_State *L)
 {
     struct redis_server *server = redis_check_server(L);
-    server->next_health_check_ms = uv_now(server->loop) + (uint64_t)luaL_checkinteger(L, 2);
+    server->next_health_check_ms = uv_now(server->loop) + myco__check_u64(L, 2, "ms");
     server->is_unhealthy = lua_tointeger(L, 2) == 0;
     return 0;
 }
@@ -68,7 +68,7 @@ static int set_client_pause(lua_State *L)
     struct redis_server *server = redis_check_server(L);
     enum redis_pause pause = (enum redis_pause)luaL_checkoption(L, 2, NULL, names);
     if (pause)
-        redis_pause(server, pause, (uint64_t)luaL_checkinteger(L, 3));
+        redis_pause(server, pause, myco__check_u64(L, 3, "timeout"));
     else
         redis_unpause(server);
     return 0;
@@ -78,9 +78,11 @@ static int set_client_pause(lua_State *L)
 static int set_slowlog_and_latency(lua_State *L)
 {
     struct redis_diagnostics *diagnostics = &redis_check_server(L)->diagnostics;
-    lua_Integer slow_us = luaL_checkinteger(L, 2), spike_ms = luaL_checkinteger(L, 4);
+    lua_Integer slow_us = myco__check_i64(L, 2, "slowlog-log-slower-than"),
+                spike_ms =
+                    myco__check_integer(L, 4, "latency-monitor-threshold", 0, INT64_MAX / 1000);
     diagnostics->slow_us = slow_us < 0 ? UINT64_MAX : (uint64_t)slow_us;
-    diagnostics->slow_log_max = (uint64_t)luaL_checkinteger(L, 3);
+    diagnostics->slow_log_max = myco__check_u64(L, 3, "slowlog-max-len");
     diagnostics->spike_threshold_us = spike_ms ? (uint64_t)spike_ms * 1000 : UINT64_MAX;
     redis_slow_log_trim(diagnostics, diagnostics->slow_log_max);
     return 0;
@@ -90,9 +92,9 @@ static int set_slowlog_and_latency(lua_State *L)
 static int set_server_limits(lua_State *L)
 {
     struct redis_server *server = redis_check_server(L);
-    server->busy_ms = (uint64_t)luaL_checkinteger(L, 2);
-    server->idle_ms = (uint64_t)luaL_checkinteger(L, 3);
-    server->tracked_keys_max = (uint64_t)luaL_checkinteger(L, 4);
+    server->busy_ms = myco__check_u64(L, 2, "busy-reply-threshold");
+    server->idle_ms = myco__check_u64(L, 3, "timeout");
+    server->tracked_keys_max = myco__check_u64(L, 4, "tracking-table-max-keys");
     redis_tracking_trim(server);
     if (server->idle_ms) redis_server_start_check_timer(server);
     return 0;
@@ -102,7 +104,7 @@ static int set_server_limits(lua_State *L)
 static int push_slow_log(lua_State *L)
 {
     const struct redis_diagnostics *diagnostics = &redis_check_server(L)->diagnostics;
-    lua_Integer count = luaL_checkinteger(L, 2);
+    lua_Integer count = myco__check_i64(L, 2, "count");
     lua_newtable(L);
     for (lua_Integer i = 1; i <= count && i <= diagnostics->slow_log.count; i++) {
         const struct myco_buf *entry =

@@ -4,13 +4,14 @@
 #include <lauxlib.h>
 
 #include "redis/server.h"
+#include "sandbox/lua_numbers.h"
 
 /* Returns the server in argument 1. Raises an error if it is closed. */
 struct redis_server *redis_check_server(lua_State *L);
 
 static inline struct redis_connection *get_connection_argument(lua_State *L)
 {
-    return redis_find_connection(redis_check_server(L), (uint64_t)luaL_checkinteger(L, 2));
+    return redis_find_connection(redis_check_server(L), (uint64_t)myco__check_i64(L, 2, "id"));
 }
 
 static inline void set_integer(lua_State *L, const char *name, uint64_t number)

@@ -61,18 +61,18 @@ static int open_server(lua_State *L)
 {
     struct myco_err err = {0};
     struct redis_options options = {.host = module_string_option(L, "host"),
-        .port = (int)module_integer_option(L, "port"),
+        .port = (int)myco__check_integer_field(L, 1, "port", 0, UINT16_MAX),
         .certificate = module_string_option(L, "certificate"),
         .key = module_string_option(L, "key"),
         .client_ca = module_string_option(L, "clients"),
-        .connections_max = (unsigned)module_integer_option(L, "connections"),
-        .database_count = (unsigned)module_integer_option(L, "databases"),
+        .connections_max = myco__u32_field(L, 1, "connections"),
+        .database_count = myco__u32_field(L, 1, "databases"),
         .is_cluster = listener_boolean_field(L, 1, "cluster"),
         .delays_batches = listener_boolean_field(L, 1, "gather"),
-        .value_size_max = (unsigned)module_integer_option(L, "value"),
-        .primary_wait_ms = (unsigned)module_integer_option(L, "timeout"),
-        .send_timeout_ms = (unsigned)module_integer_option(L, "patience"),
-        .unsent_bytes_max = myco_clamp_size(module_integer_option(L, "unread"))};
+        .value_size_max = myco__u32_field(L, 1, "value"),
+        .primary_wait_ms = myco__u32_field(L, 1, "timeout"),
+        .send_timeout_ms = myco__u64_field(L, 1, "patience"),
+        .unsent_bytes_max = myco_clamp_size(myco__u64_field(L, 1, "unread"))};
     luaL_argcheck(
         L, options.database_count && options.database_count <= REDIS_DATABASES_MAX, 1, "databases");
     const struct myco_module_calls *calls = listener_pointer_option(L, "calls");
@@ -83,6 +83,7 @@ static int open_server(lua_State *L)
     struct lua_server *binding =
         listener_binding_new(L, SERVER_METATABLE, &initial.base, sizeof initial);
     struct redis_lua_callbacks lua_callbacks = {.on_command = on_command,
+        .on_error = listener_report_reload_error,
         .on_open = on_open,
         .on_closed = listener_binding_on_closed,
         .data = binding};
@@ -124,9 +125,9 @@ static int close_server(lua_State *L)
 
 static int gc_server(lua_State *L)
 {
-    close_server(L);
+    int result_count = close_server(L);
     listener_binding_collect(L, SERVER_METATABLE);
-    return 0;
+    return result_count;
 }
 
 static int push_address(lua_State *L)
@@ -139,7 +140,7 @@ static int push_address(lua_State *L)
 
 static unsigned check_database(lua_State *L, const struct redis_server *server)
 {
-    unsigned database_index = (unsigned)luaL_checkinteger(L, 2);
+    unsigned database_index = myco__check_u32(L, 2, "database");
     luaL_argcheck(
         L, database_index < server->options.database_count, 2, "the Redis database does not exist");
     return database_index;
@@ -185,7 +186,8 @@ static int set_cluster_node_addresses(lua_State *L)
     redis_clear_node_addresses(server);
     for (lua_pushnil(L); lua_next(L, 2); lua_pop(L, 2)) {
         lua_getfield(L, -1, "address");
-        redis_add_node_address(server, (uint64_t)luaL_checkinteger(L, -3), luaL_checkstring(L, -1));
+        redis_add_node_address(
+            server, (uint64_t)myco__check_i64(L, -3, "node"), luaL_checkstring(L, -1));
     }
     return 0;
 }
@@ -193,8 +195,8 @@ static int set_cluster_node_addresses(lua_State *L)
 /* Reads four arguments: masks of readable and writable databases, and two flags for pub/sub. */
 static struct redis_permissions check_permissions(lua_State *L, int first)
 {
-    return (struct redis_permissions){(uint64_t)luaL_checkinteger(L, first),
-        (uint64_t)luaL_checkinteger(L, first + 1), lua_toboolean(L, first + 2),
+    return (struct redis_permissions){(uint64_t)myco__check_i64(L, first, "reads"),
+        (uint64_t)myco__check_i64(L, first + 1, "writes"), lua_toboolean(L, first + 2),
         lua_toboolean(L, first + 3)};
 }
 
@@ -258,7 +260,7 @@ static int reply_to_client(lua_State *L)
     struct myco_slice replies;
     struct redis_server *server = redis_check_server(L);
     replies.data = luaL_checklstring(L, 3, &replies.size);
-    redis_reply_from_lua(server, (uint64_t)luaL_checkinteger(L, 2), replies);
+    redis_reply_from_lua(server, (uint64_t)myco__check_i64(L, 2, "id"), replies);
     return 0;
 }
 
@@ -269,7 +271,7 @@ static int set_authenticated_user(lua_State *L)
     const char *name = luaL_checkstring(L, 3);
     if (!connection) return 0;
     snprintf(connection->user, sizeof connection->user, "%s", name);
-    connection->user_since = (uint64_t)luaL_optinteger(L, 4, 0);
+    connection->user_since = (uint64_t)myco__opt_i64(L, 4, "since", 0);
     connection->permissions = check_permissions(L, 5);
     connection->is_logged_in = true;
     recheck_permissions(connection);
@@ -280,7 +282,7 @@ static int set_authenticated_user(lua_State *L)
 static int set_protocol(lua_State *L)
 {
     struct redis_connection *connection = get_connection_argument(L);
-    if (connection) connection->resp_version = luaL_checkinteger(L, 3) == 3 ? 3 : 2;
+    if (connection) connection->resp_version = myco__check_u32(L, 3, "protocol") == 3 ? 3 : 2;
     return 0;
 }
 
@@ -326,7 +328,7 @@ static int set_tracking(lua_State *L)
         (enum redis_tracking_mode)luaL_checkoption(L, 3, NULL, tracking_modes);
     if (connection && !mode) redis_tracking_stop(connection);
     if (!connection || !mode) return 0;
-    redis_tracking_start(connection, mode, (uint64_t)luaL_checkinteger(L, 4));
+    redis_tracking_start(connection, mode, (uint64_t)myco__check_i64(L, 4, "redirect"));
     connection->tracking.no_loop = lua_toboolean(L, 5);
     for (int i = 6; i <= lua_gettop(L); i++) {
         struct myco_slice prefix;

@@ -152,7 +152,8 @@ void redis_server_close(struct redis_server *server)
     redis_send_request_bundles(
         server); /* Connections with unsent requests are freed only on a reply. */
     for (unsigned i = 0; i < server->options.database_count; i++) redis_database_forget(server, i);
-    redis_set_keyspace_events(server, "");
+    /* Disabling the events cannot fail. */
+    (void)redis_set_keyspace_events(server, "");
     uv_close((uv_handle_t *)&server->block_timer, on_closed);
     uv_close((uv_handle_t *)&server->pause_timer, on_closed);
     uv_close((uv_handle_t *)&server->barrier.timeout_timer, on_closed);

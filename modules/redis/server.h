@@ -18,6 +18,7 @@
 #include "listener/input_deadline.h"
 #include "listener/tls.h"
 #include "platform/acceptor.h"
+#include "platform/optional_result.h"
 #include "platform/socket.h"
 #include "redis/batch_delay.h"
 #include "redis/engine/command_table.h"
@@ -64,7 +65,7 @@ struct redis_options {
     bool delays_batches; /* whether to sleep briefly to batch commands (batch_delay.h) */
     unsigned value_size_max;
     unsigned primary_wait_ms; /* how long a command waits for a primary */
-    unsigned send_timeout_ms; /* how long a client may take to read its replies */
+    uint64_t send_timeout_ms; /* how long a client may take to read its replies */
     size_t unsent_bytes_max;  /* bytes of unsent replies at which reading stops */
 };
 
@@ -76,6 +77,7 @@ struct redis_lua_callbacks {
     /* Opens a database, creating it only if `may_create`, and then calls
      * redis_server_set_septum(). */
     void (*on_open)(unsigned database, bool may_create, void *data);
+    void (*on_error)(const char *message, void *data); /* The certificate cannot be reloaded. */
     void (*on_closed)(void *data); /* All handles are closed, and the server is freed. */
     void *data;
 };
@@ -569,7 +571,7 @@ void redis_block_start(struct redis_connection *connection, enum redis_command c
     const struct myco_slice *arguments, uint32_t count, struct myco_slice bytes);
 void redis_block_resume(struct redis_connection *connection);
 /* Ends a blocked command as if it had timed out. Returns false if the client is not blocked. */
-bool redis_unblock(struct redis_connection *connection, bool as_error);
+MYCO_OPTIONAL_RESULT bool redis_unblock(struct redis_connection *connection, bool as_error);
 /* Makes a blocked command check its permissions again, and fail if it has lost one. */
 void redis_blocked_recheck_access(struct redis_connection *connection);
 void redis_block_cancel(struct redis_connection *connection); /* when the connection closes */

@@ -219,7 +219,8 @@ static void count_batch_failures(struct redis_connection *connection, struct myc
     for (size_t skipped = 1; replies.size; skipped++) {
         struct myco_slice reply = myco_resp_take_replies(&replies, 1);
         if (!is_error(reply)) continue;
-        for (; skipped; skipped--) redis_command_iter_next(&iter);
+        /* Each reply belongs to a known command of the batch. */
+        for (; skipped; skipped--) (void)redis_command_iter_next(&iter);
         diagnostics->commands[iter.name].failed++;
         count_error(diagnostics, reply);
     }

@@ -104,10 +104,10 @@ void redis_topic_unsubscribe(struct redis_subscription *sub)
     topic->server->topic_bytes[topic->kind] -= sizeof *sub + sizeof *topic + topic->name.size;
     myco_free(sub);
     topic->subscriber_count--;
-    /* Ignore the result: this only replaces a bus subscription, which fails only at shutdown. */
     if (topic->kind == REDIS_CHANNEL || topic->kind == REDIS_PATTERN ||
         topic->kind == REDIS_SHARD_CHANNEL)
-        redis_announce_subscriber_count(topic);
+        /* This only replaces a bus subscription, which fails only at shutdown. */
+        (void)redis_announce_subscriber_count(topic);
     if (!topic->subscriber_count) topic_free(topic);
 }
 

@@ -85,16 +85,18 @@ static int send_once(struct exchange *exchange)
     if (myco_curl_send(curl, &exchange->request, on_response, exchange) == NULL)
         myco_err(&exchange->err, MYCO_ENOMEM, "libcurl cannot start the request");
     while (!is_cancelled(exchange) && myco_curl_step(curl) >= 0)
-        myco_os_socket_wait(myco_curl_poll_fd(curl), MYCO_OS_READABLE, CANCEL_POLL_INTERVAL_MS);
+        /* After a timeout, the next step checks the request's own timers. */
+        (void)myco_os_socket_wait(
+            myco_curl_poll_fd(curl), MYCO_OS_READABLE, CANCEL_POLL_INTERVAL_MS);
     myco_curl_free(curl);
     return exchange->err.code;
 }
 
 static void back_off(const struct exchange *exchange, unsigned attempt)
 {
-    unsigned jitter, limit_ms = myco_backoff(BACKOFF_BASE_MS, BACKOFF_MAX_MS, attempt);
+    uint64_t jitter, limit_ms = myco_backoff(BACKOFF_BASE_MS, BACKOFF_MAX_MS, attempt);
     myco_os_random(&jitter, sizeof jitter);
-    unsigned delay_ms = limit_ms / 2 + jitter % (limit_ms / 2);
+    uint64_t delay_ms = limit_ms / 2 + jitter % (limit_ms / 2);
     for (unsigned ms = 0; ms < delay_ms && !is_cancelled(exchange); ms += CANCEL_POLL_INTERVAL_MS)
         myco_os_sleep_us(CANCEL_POLL_INTERVAL_MS * 1000);
 }

@@ -103,6 +103,15 @@ describe("the HTTP server", function()
       assert.same({ 200 }, statuses(open[500]:read()))
     end)
 
+    it("of time does not wrap around at 32 bits", function()
+      local long <const> = ("%dms"):format((1 << 32) + 1)
+      serve():route("GET", "/slow", { patience = long }, function()
+        task.sleep "50ms"
+        return {}
+      end)
+      assert.equal(204, curl(url .. "/slow").status)
+    end)
+
     it("of time, for a head and a body", function()
       serve { patience = "200ms" }
       for _, half in ipairs {

@@ -3,6 +3,7 @@
 #include "base/clamp_size.h"
 #include "redis/engine/slots.h"
 #include "redis/formats/rdb.h"
+#include "sandbox/lua_numbers.h"
 
 #include <lauxlib.h>
 #include <lua.h>
@@ -38,8 +39,8 @@ static int close_reader(lua_State *L)
 /* reader(string_size_max, version): reads a DUMP payload, or an RDB file if `version` is nil. */
 static int new_reader(lua_State *L)
 {
-    size_t string_size_max = myco_clamp_size(luaL_checkinteger(L, 1));
-    lua_Integer version = luaL_optinteger(L, 2, -1);
+    size_t string_size_max = myco_clamp_size(myco__check_u64(L, 1, "string_size_max"));
+    lua_Integer version = myco__opt_integer(L, 2, "version", -1, INT_MAX, -1);
     struct lua_rdb_reader *reader = lua_newuserdatauv(L, sizeof *reader, 0);
     *reader = (struct lua_rdb_reader){0};
     if (luaL_newmetatable(L, READER_METATABLE)) {
@@ -154,7 +155,7 @@ static int read_events(lua_State *L)
 /* crc(crc, bytes): returns the updated checksum. */
 static int continue_crc(lua_State *L)
 {
-    uint64_t crc = (uint64_t)luaL_checkinteger(L, 1);
+    uint64_t crc = (uint64_t)myco__check_i64(L, 1, "crc");
     lua_pushinteger(L, (lua_Integer)rdb_crc(crc, check_slice(L, 2)));
     return 1;
 }
@@ -173,12 +174,13 @@ static int encode_record(lua_State *L)
     static const uint8_t codes[] = {0, RDB_OP_DATABASE, RDB_OP_LIBRARY, RDB_OP_END};
     uint8_t code = codes[luaL_checkoption(L, 1, NULL, names)];
     struct myco_slice text = code == RDB_OP_LIBRARY ? check_slice(L, 2) : myco_str("");
-    uint64_t operand = code == RDB_OP_LIBRARY ? text.size : (uint64_t)luaL_optinteger(L, 2, 0);
+    uint64_t operand =
+        code == RDB_OP_LIBRARY ? text.size : (uint64_t)myco__opt_i64(L, 2, "operand", 0);
     struct myco_buf out = {0};
     if (code)
         myco_buf_u8(&out, code);
     else
-        rdb_write_header(&out, (unsigned)operand);
+        rdb_write_header(&out, myco__opt_u32(L, 2, "version", 0));
     if (code && code != RDB_OP_END) rdb_write_length(&out, operand);
     bool failed = out.failed;
     lua_pushlstring(L, (const char *)out.data, out.size);

@@ -231,8 +231,8 @@ local function resolve_options(given)
   return {
     host = address.host, port = address.port, certificate = options.certificate, key = options.key,
     clients = options.clients, connections = options.connections, requests = options.requests,
-    head = text.size_bytes(options.head), held = text.size_bytes(options.held),
-    patience = text.duration_ms(options.patience) // 1 | 0, idle = text.duration_ms(options.idle) // 1 | 0,
+    head = text.size_bytes(options.head, "head"), held = text.size_bytes(options.held, "held"),
+    patience = text.duration_ms(options.patience, "patience") // 1, idle = text.duration_ms(options.idle, "idle") // 1,
   }
 end
 

@@ -169,7 +169,8 @@ static void check_value(struct pq_column_set *set, uint32_t index, const struct 
         column->has_mismatch = true;
         if (type->child_count) pq_type_copy(&column->wider, type);
     }
-    pq_type_admit(&set->inference, &column->wider, *value);
+    /* adapt_column() infers the parts that lose their type. */
+    (void)pq_type_admit(&set->inference, &column->wider, *value);
 }
 
 void pq_columns_observe(struct pq_column_set *set, struct pq_entry *row)
@@ -232,7 +233,8 @@ static bool adapt_column(struct pq_column *column, struct pq_type *type, enum pq
     struct pq_type wider = {0};
     swap_types(&wider, &column->wider);
     pq_type_set_name(&wider, pq_type_name(type));
-    pq_infer_unknown_parts(&column->stats, &wider);
+    /* A part without a common type becomes text, which is compared below like any change. */
+    (void)pq_infer_unknown_parts(&column->stats, &wider);
     bool only_adds = only_adds_fields(type, &wider);
     if (only_adds)
         snprintf(change, sizeof change,

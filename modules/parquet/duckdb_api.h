@@ -5,6 +5,7 @@
 #include <stdint.h>
 
 #include "failure.h"
+#include "platform/optional_result.h"
 
 enum duck_type {
     DUCK_UNKNOWN = 0,
@@ -132,5 +133,5 @@ bool duck_load(struct pq_failure *failure);
 bool duck_open(struct duck_session *session, struct pq_failure *failure);
 void duck_close(struct duck_session *session);
 /* Records a DuckDB error under `code`, or ENOMEM or EIO if that is the cause. Returns false. */
-bool duck_fail(
+MYCO_OPTIONAL_RESULT bool duck_fail(
     struct pq_failure *failure, const char *code, const char *context, const char *error);

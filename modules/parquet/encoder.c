@@ -9,6 +9,7 @@
 #include "platform/file.h"
 #include "record/json_string.h"
 #include "record/value.h"
+#include "sandbox/lua_numbers.h"
 #include "scalar.h"
 
 #define ENCODER_TYPE "mycorrizal.parquet.columns"
@@ -207,7 +208,8 @@ static int buffer_text(lua_State *L)
 static int write_buffer(lua_State *L)
 {
     const struct myco_buf *buffer = luaL_checkudata(L, 1, BUFFER_TYPE);
-    int error = -myco_os_file_write((int)luaL_checkinteger(L, 2), buffer->data, buffer->size);
+    int error = -myco_os_file_write(
+        (int)myco__check_integer(L, 2, "fd", 0, INT_MAX), buffer->data, buffer->size);
     if (!error) {
         lua_pushinteger(L, (lua_Integer)buffer->size);
         return 1;

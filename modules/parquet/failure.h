@@ -5,6 +5,7 @@
 #include <stdbool.h>
 #include <stdio.h>
 
+#include "platform/optional_result.h"
 #include "platform/text.h"
 
 struct pq_failure {
@@ -13,8 +14,8 @@ struct pq_failure {
 };
 
 /* Records the first error. Always returns false. */
-MYCO_PRINTF(3, 4)
-static inline bool pq_fail(struct pq_failure *failure, const char *code, const char *format, ...)
+MYCO_OPTIONAL_RESULT MYCO_PRINTF(3, 4) static inline bool pq_fail(
+    struct pq_failure *failure, const char *code, const char *format, ...)
 {
     if (failure->code) return false;
     va_list arguments;

@@ -13,6 +13,7 @@
 #include "platform/clock.h"
 #include "platform/file.h"
 #include "reader.h"
+#include "sandbox/lua_numbers.h"
 #include "writer.h"
 
 #define JOB_TYPE "mycorrizal.parquet.job"
@@ -41,17 +42,17 @@ static void run_job(struct worker *worker)
     myco_buf_clear(&job->warnings);
     if (job->failure.code) return;
     if (job->action == JOB_LOAD) {
-        duck_load(&job->failure);
+        (void)duck_load(&job->failure); /* Sets job->failure. */
     } else if (job->action == JOB_OPEN) {
         if (pq_reader_open(&job->reader, job->input_fd, &job->warnings, &job->failure))
             pq_type_pack(&job->reader.root, &job->result);
         job->action = JOB_READ;
     } else if (job->action == JOB_READ) {
-        pq_reader_next(&job->reader, &job->result, &job->failure);
+        (void)pq_reader_next(&job->reader, &job->result, &job->failure); /* Sets job->failure. */
     } else {
         struct pq_spool spool = {
             .fd = job->input_fd, .is_cancelled = &job->is_cancelled, .failure = &job->failure};
-        pq_convert_spool(&spool, job->output_fd, &job->warnings);
+        (void)pq_convert_spool(&spool, job->output_fd, &job->warnings); /* Sets job->failure. */
         myco_buf_free(&spool.read_buffer);
     }
     if (job->result.failed || job->warnings.failed)
@@ -91,8 +92,8 @@ static int start_job(lua_State *L)
     static const char *const names[] = {"load", "read", "convert", NULL};
     static const enum job_action actions[] = {JOB_LOAD, JOB_OPEN, JOB_CONVERT};
     enum job_action action = actions[luaL_checkoption(L, 1, NULL, names)];
-    int input_fd = action == JOB_LOAD ? -1 : (int)luaL_checkinteger(L, 2);
-    int output_fd = action == JOB_CONVERT ? (int)luaL_checkinteger(L, 3) : -1;
+    int input_fd = action == JOB_LOAD ? -1 : (int)myco__check_integer(L, 2, "fd", 0, INT_MAX);
+    int output_fd = action == JOB_CONVERT ? (int)myco__check_integer(L, 3, "fd", 0, INT_MAX) : -1;
     struct parquet_job **handle = record_new_userdata(L, sizeof *handle, JOB_TYPE, 0);
 
     struct parquet_job *job = myco_alloc(sizeof *job);

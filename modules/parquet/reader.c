@@ -21,9 +21,8 @@ int pq_open_temporary_file(int flags, struct pq_failure *failure)
     char directory[MYCO_OS_PATH_MAX] = "";
     int fd = myco_os_file_open_temporary(flags);
     if (fd >= 0) return fd;
-    myco_os_temp_dir(directory);
-    pq_fail(failure, "EIO", "cannot create a temporary file in %.500s: %s. Set TMPDIR", directory,
-        strerror(-fd));
+    pq_fail(failure, "EIO", "cannot create a temporary file in %.500s: %s. Set TMPDIR",
+        myco_os_temp_dir(directory) == 0 ? directory : "the temporary directory", strerror(-fd));
     return -1;
 }
 

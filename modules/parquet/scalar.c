@@ -101,7 +101,8 @@ static bool parse_scaled(struct myco_slice text, int precision, int scale, struc
     for (; decimal_shift < 0; decimal_shift++)
         if (rec_u128_pop_digit(&number.digits) != 0) return false;
     if (count_digits(number.digits) + decimal_shift > precision) return false;
-    for (; decimal_shift > 0; decimal_shift--) rec_u128_push_digit(&number.digits, 0);
+    /* The digits fit the precision, so they cannot overflow. */
+    for (; decimal_shift > 0; decimal_shift--) (void)rec_u128_push_digit(&number.digits, 0);
     *value = negate_if(number.is_negative, number.digits);
     return true;
 }

@@ -73,6 +73,18 @@ describe("transform", function()
   end
 end)
 
+describe("a step that adds a field", function()
+  it("fails a record that has no room for the field", function()
+    local engine <const>, fields <const>, added <const> = record.engine(), {}, {}
+    for i = 1, 65472 do fields[i] = ('"f%d":1'):format(i) end -- the most that the parser accepts
+    for i = 1, 64 do added["added" .. i] = 1 end
+    local batch <const> = read(engine, "{" .. table.concat(fields, ",") .. "}\n")
+    assert(engine:steps { { "set", fields = added } }):run(batch)
+    assert.equal(1, #batch:failures())
+    assert.matches("65,535 fields", batch:failures()[1].reason)
+  end)
+end)
+
 describe("the page about them", function()
   local file = assert(io.open(section.page))
   local page = file:read "a"

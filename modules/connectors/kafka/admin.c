@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "connectors/kafka/client.h"
 
 /* Sends an admin request and waits for its result. librdkafka enforces the timeout. */
@@ -15,7 +16,7 @@ static rd_kafka_event_t *run_admin_request(struct ka_client *client, rd_kafka_ad
     rd_kafka_queue_t *queue = rd_kafka_queue_new(client->handle);
     rd_kafka_AdminOptions_t *options = rd_kafka_AdminOptions_new(client->handle, operation);
     rd_kafka_AdminOptions_set_request_timeout(
-        options, (int)client->timeout_ms, reason, sizeof reason);
+        options, (int)min_u64((uint64_t)client->timeout_ms, INT32_MAX), reason, sizeof reason);
     send_request(client, resource, options, queue);
     rd_kafka_event_t *event = rd_kafka_queue_poll(queue, -1);
     if (rd_kafka_event_error(event))

@@ -1,5 +1,6 @@
 /* Wraps a librdkafka handle, and runs its blocking calls on a worker thread. See kafka.h. */
 #include <errno.h>
+#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -109,6 +110,7 @@ static int next_timeout_ms(
     const struct ka_client *client, rd_kafka_resp_err_t code, int64_t start_ms)
 {
     int64_t remaining_ms = client->timeout_ms - (now_ms() - start_ms);
+    if (remaining_ms > INT_MAX) remaining_ms = INT_MAX; /* The caller then retries. */
     bool is_plain_timeout = code == RD_KAFKA_RESP_ERR__TIMED_OUT && !client->async_error.code;
     return is_plain_timeout && remaining_ms > FIRST_QUERY_TIMEOUT_MS ? (int)remaining_ms
                                                                      : FIRST_QUERY_TIMEOUT_MS;
@@ -249,7 +251,8 @@ static void resume_fetch(struct ka_client *client, struct myco_reader *args)
     const struct partition *partition = client->partitions[myco_read_u32(args)];
     rd_kafka_topic_partition_list_t *list = rd_kafka_topic_partition_list_new(1);
     rd_kafka_topic_partition_list_add(list, rd_kafka_topic_name(partition->topic), partition->id);
-    query_offsets(client, list, RD_KAFKA_OFFSET_END);
+    /* A failure is recorded in the response. */
+    (void)query_offsets(client, list, RD_KAFKA_OFFSET_END);
     rd_kafka_topic_partition_list_destroy(list);
 }
 
@@ -458,7 +461,7 @@ static void free_client(struct worker *worker)
     myco_free(client);
 }
 
-struct ka_client *ka_open(rd_kafka_conf_t *conf, bool is_producer, unsigned timeout_ms)
+struct ka_client *ka_open(rd_kafka_conf_t *conf, bool is_producer, int64_t timeout_ms)
 {
     static const struct worker_ops ops = {
         .work = run_request, .cleanup = on_thread_exit, .free = free_client};

@@ -12,7 +12,7 @@ struct ka_client {
     rd_kafka_conf_t *conf;
     rd_kafka_t *handle;
     bool is_producer;
-    unsigned timeout_ms;
+    int64_t timeout_ms;
     struct myco_os_wakeup arrival; /* librdkafka sets it when messages or errors arrive. */
     bool has_arrival;
     struct ka_error async_error;  /* set on the thread that polls: the worker or the loop */

@@ -5,6 +5,7 @@
 #include "base/utf8.h"
 #include "connectors/kafka/debezium.h"
 #include "connectors/sql/change_fields.h"
+#include "platform/optional_result.h"
 #include "record/json_string.h"
 #include "record/nested_json.h"
 #include "record/value.h"
@@ -26,7 +27,9 @@ struct debezium_document { /* `schema` is REC_ABSENT if the message has only a p
 
 enum row_image { IMAGE_NEW, IMAGE_DELETED, IMAGE_OLD };
 
-static enum debezium_parse_result mark_invalid(struct parse_state *state, const char *reason)
+/* Records the reason. Always returns DEBEZIUM_INVALID. */
+MYCO_OPTIONAL_RESULT static enum debezium_parse_result mark_invalid(
+    struct parse_state *state, const char *reason)
 {
     snprintf(state->reader->reason, sizeof state->reader->reason, "%s", reason);
     return DEBEZIUM_INVALID;

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "connectors/kafka/debezium.h"
+#include "platform/optional_result.h"
 #include "record/datetime.h"
 #include "record/json.h"
 #include "record/nested_json.h"
@@ -103,7 +104,8 @@ bool debezium_read_integer(const struct rec_batch *batch, struct rec_cell value,
     return *end == 0 && *number != INT64_MAX && *number != INT64_MIN;
 }
 
-static bool set_typed_text(
+/* Always returns true. A lack of memory marks the batch as failed. */
+MYCO_OPTIONAL_RESULT static bool set_typed_text(
     struct rec_batch *batch, struct rec_cell *value, enum rec_type type, struct myco_slice text)
 {
     *value = rec_copy_string(batch, text);

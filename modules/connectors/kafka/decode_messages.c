@@ -5,6 +5,7 @@
 #include "connectors/kafka/debezium.h"
 #include "record/datetime.h"
 #include "record/json_string.h"
+#include "sandbox/lua_numbers.h"
 
 /* Adds a field to the last record. Returns NULL if the field is not wanted, or without memory. */
 static struct rec_cell *add_field(struct rec_batch *batch, struct myco_slice name)
@@ -201,7 +202,7 @@ static int push_message_error(lua_State *L, const rd_kafka_message_t *message)
 int ka_lua_peek_fingerprint(lua_State *L)
 {
     struct ka_lua_client *self = ka_check_client(L);
-    lua_Integer index = luaL_checkinteger(L, 2);
+    lua_Integer index = myco__check_i64(L, 2, "index");
     luaL_argcheck(L, index >= 1 && (size_t)index <= ka_partition_count(self->client), 2,
         "the Kafka message index is out of range");
     const rd_kafka_message_t *message = ka_peek_message(self->client, (size_t)index - 1);
@@ -249,8 +250,10 @@ static bool follows_offset_gap(const rd_kafka_message_t *message, int64_t expect
 int ka_lua_read_messages(lua_State *L)
 {
     struct ka_lua_client *self = ka_check_client(L);
-    lua_Integer index = luaL_checkinteger(L, 2), size_max = luaL_checkinteger(L, 5);
-    lua_Integer stop_offset = luaL_checkinteger(L, 6), next = -1, from = luaL_optinteger(L, 8, -1);
+    lua_Integer index = myco__check_i64(L, 2, "index"),
+                size_max = myco__check_i64(L, 5, "size_max");
+    lua_Integer stop_offset = myco__check_i64(L, 6, "stop_offset"), next = -1,
+                from = myco__opt_i64(L, 8, "from", -1);
     struct rec_batch *batch = connector_check_batch(L, 3);
     luaL_checktype(L, 4, LUA_TTABLE);
     luaL_argcheck(L, index >= 1 && (size_t)index <= ka_partition_count(self->client), 2,

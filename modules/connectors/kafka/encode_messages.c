@@ -32,7 +32,8 @@ struct rec_cell ka_draft_old_value(
                         key_cell = {.key_offset = iter.key_offset, .id = REC_NO_ID};
         struct myco_slice key = rec_cell_name(batch, &key_cell);
         if (key.size != name.size || memcmp(key.data, name.data, key.size) != 0) continue;
-        if (current.type == REC_BYTES) debezium_read_bytes(batch, &value);
+        /* An old value that is not base64 stays as it is. */
+        if (current.type == REC_BYTES) (void)debezium_read_bytes(batch, &value);
         return value;
     }
     return current;
@@ -186,7 +187,7 @@ int ka_draft_messages(lua_State *L)
     luaL_checktype(L, OPTIONS, LUA_TTABLE);
     luaL_checktype(L, ROUTES, LUA_TTABLE);
     lua_getfield(L, OPTIONS, "largest");
-    lua_Integer size_max = lua_tointeger(L, -1);
+    lua_Integer size_max = myco__opt_i64(L, -1, "largest", 0);
     draft.value_field = ka_get_string(L, OPTIONS, "value");
     draft.headers_field = ka_get_string(L, OPTIONS, "headers");
     bool is_debezium = ka_text_equals(ka_get_string(L, OPTIONS, "as"), "debezium");

@@ -48,7 +48,7 @@ struct ka_client;
 
 /* Starts a client, and takes ownership of `conf`. The first response reports whether librdkafka
  * accepted the configuration. Returns NULL if the thread cannot start. */
-struct ka_client *ka_open(rd_kafka_conf_t *conf, bool is_producer, unsigned timeout_ms);
+struct ka_client *ka_open(rd_kafka_conf_t *conf, bool is_producer, int64_t timeout_ms);
 /* Descriptors to poll. The first signals a response, and the second new messages or an error. */
 myco_socket_t ka_response_wakeup(const struct ka_client *client);
 myco_socket_t ka_arrival_wakeup(const struct ka_client *client);

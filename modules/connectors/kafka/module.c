@@ -7,6 +7,7 @@
 #include "connectors/kafka/lua_client.h"
 #include "connectors/lua_type.h"
 #include "platform/process.h"
+#include "sandbox/lua_numbers.h"
 
 MYCO_API int luaopen_kafka(lua_State *L);
 
@@ -64,14 +65,14 @@ static rd_kafka_conf_t *read_settings(lua_State *L, int table)
 static int open_client(lua_State *L)
 {
     bool is_producer = lua_toboolean(L, 1);
-    lua_Integer timeout_ms = luaL_checkinteger(L, 2);
+    lua_Integer timeout_ms = myco__check_integer(L, 2, "timeout", 0, INT64_MAX);
     luaL_checktype(L, 3, LUA_TTABLE);
     struct ka_lua_client *self = lua_newuserdatauv(L, sizeof *self, 0);
     *self = (struct ka_lua_client){0};
     luaL_setmetatable(L, KA_CLIENT_METATABLE);
     rd_kafka_conf_t *conf = read_settings(L, 3);
     if (!conf) return 2;
-    self->client = ka_open(conf, is_producer, (unsigned)timeout_ms);
+    self->client = ka_open(conf, is_producer, timeout_ms);
     if (!self->client)
         return luaL_error(L, "cannot start a thread for the Kafka client: %s", strerror(errno));
     return 1;
@@ -131,7 +132,7 @@ static int offsets_for_time(lua_State *L) /* Lua: find(topic, ms) */
     struct ka_lua_client *self = ka_check_client(L);
     struct myco_buf args = {0};
     luaL_checkstring(L, 2);
-    lua_Integer time_ms = luaL_checkinteger(L, 3);
+    lua_Integer time_ms = myco__check_i64(L, 3, "time_ms");
     append_string_arg(L, &args, 2);
     myco_buf_u64(&args, (uint64_t)time_ms);
     ka_submit(self->client, KA_FIND_OFFSETS, &args);
@@ -159,7 +160,7 @@ static int resume_fetch(lua_State *L) /* Lua: wake_fetcher(index) */
 {
     struct ka_lua_client *self = ka_check_client(L);
     struct myco_buf args = {0};
-    lua_Integer index = luaL_checkinteger(L, 2);
+    lua_Integer index = myco__check_i64(L, 2, "index");
     luaL_argcheck(L, index >= 1 && (size_t)index <= ka_partition_count(self->client), 2,
         "the Kafka message index is out of range");
     myco_buf_u32(&args, (uint32_t)index - 1);
@@ -191,7 +192,7 @@ static int create_topic(lua_State *L)
     struct ka_lua_client *self = ka_check_client(L);
     struct myco_buf args = {0};
     luaL_checkstring(L, 2);
-    lua_Integer partitions = luaL_checkinteger(L, 3);
+    lua_Integer partitions = myco__check_integer(L, 3, "partitions", INT32_MIN, INT32_MAX);
     luaL_checktype(L, 4, LUA_TTABLE);
     append_string_arg(L, &args, 2);
     myco_buf_u32(&args, (uint32_t)partitions);
@@ -295,10 +296,10 @@ static int take_error(lua_State *L)
 static int push_consumer_lag(lua_State *L) /* Lua: behind(index, offset) */
 {
     struct ka_client *client = ka_check_client(L)->client;
-    lua_Integer index = luaL_checkinteger(L, 2);
+    lua_Integer index = myco__check_i64(L, 2, "index");
     luaL_argcheck(L, index >= 1 && (size_t)index <= ka_partition_count(client), 2,
         "the Kafka message index is out of range");
-    lua_pushinteger(L, ka_consumer_lag(client, (size_t)index - 1, luaL_checkinteger(L, 3)));
+    lua_pushinteger(L, ka_consumer_lag(client, (size_t)index - 1, myco__check_i64(L, 3, "offset")));
     return 1;
 }
 

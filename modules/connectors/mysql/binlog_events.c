@@ -428,10 +428,8 @@ void binlog_skip_statement(struct binlog_decoder *log)
     struct binlog_event event;
     if (log->gtid_range_count == BINLOG_GTID_RANGES_MAX || !peek_event(log, &event)) return;
     consume_event(log, &event);
-    if (log->detail.ends_transaction)
-        end_transaction(log);
-    else
-        advance_event_count(log);
+    /* The statement passed these functions' checks when it was reported as BINLOG_STATEMENT. */
+    (void)(log->detail.ends_transaction ? end_transaction(log) : advance_event_count(log));
 }
 
 void binlog_free(struct binlog_decoder *log)

@@ -3,6 +3,7 @@
 
 #include "connectors/lua_type.h"
 #include "connectors/mysql/binlog.h"
+#include "sandbox/lua_numbers.h"
 
 #define DECODER_TYPE "mycorrizal.mysql.binlog"
 
@@ -16,9 +17,9 @@ static struct binlog_decoder *check_decoder(lua_State *L)
 
 static int new_decoder(lua_State *L)
 {
-    lua_Integer skip_count = luaL_checkinteger(L, 1);
+    uint64_t skip_count = myco__check_u64(L, 1, "skip_count");
     struct binlog_decoder *decoder = lua_newuserdatauv(L, sizeof *decoder, 2);
-    *decoder = (struct binlog_decoder){.skip_count = (uint64_t)skip_count};
+    *decoder = (struct binlog_decoder){.skip_count = skip_count};
     luaL_setmetatable(L, DECODER_TYPE);
     lua_newtable(L);
     lua_setiuservalue(L, -2, DEFINITIONS_SLOT);
@@ -49,8 +50,8 @@ static int decode_events(lua_State *L)
         "compressed", "partial_row", "partial_json", "xa", "no_gtid", "incident"};
     struct binlog_decoder *decoder = check_decoder(L);
     struct rec_batch *batch = connector_check_batch(L, 2);
-    size_t batch_limit = (size_t)luaL_checkinteger(L, 3);
-    decoder->stop_at = (uint64_t)luaL_optinteger(L, 4, 0);
+    size_t batch_limit = myco__check_size(L, 3, "limit");
+    decoder->stop_at = (uint64_t)myco__opt_i64(L, 4, "stop_at", 0);
     decoder->is_stepping = lua_toboolean(L, 5);
     enum binlog_result result = binlog_decode(decoder, batch, batch_limit);
     if (batch->failed) return luaL_error(L, "the rows exceed the maximum batch size");
@@ -141,7 +142,7 @@ static void *alloc_owned(lua_State *L, int owner, size_t count, size_t size)
 
 static uint8_t get_byte_field(lua_State *L, const char *name, uint8_t fallback)
 {
-    return (uint8_t)record_get_integer(L, -1, name, fallback);
+    return (uint8_t)myco__opt_integer_field(L, -1, name, 0, UINT8_MAX, fallback);
 }
 
 static uint8_t get_enum_field(lua_State *L, const char *name, const char *const *choices)

@@ -9,6 +9,7 @@
 #include "connectors/sql/result_page.h"
 #include "record/float.h"
 #include "record/json.h"
+#include "sandbox/lua_numbers.h"
 
 static void decode_bits(struct rec_batch *batch, struct rec_cell *cell, struct myco_slice bits)
 {
@@ -84,11 +85,12 @@ static void decode_string(struct rec_batch *batch, struct rec_cell *cell, struct
 /* Decodes a JSON value. Invalid JSON that MariaDB accepts, such as `1.`, becomes a string. */
 static void decode_json(struct rec_batch *batch, struct rec_cell *cell, struct myco_slice text)
 {
-    uint8_t *padded_copy = rec_batch_reserve(batch, text.size + REC_PAD);
+    uint32_t padded_size = (uint32_t)text.size + REC_PAD; /* MySQL limits a value to 1 GiB. */
+    uint8_t *padded_copy = rec_batch_reserve(batch, padded_size);
     if (!padded_copy) return;
     memcpy(padded_copy, text.data, text.size);
     memset(padded_copy + text.size, 0, REC_PAD);
-    uint32_t copy_offset = rec_batch_commit_reserved(batch, text.size + REC_PAD);
+    uint32_t copy_offset = rec_batch_commit_reserved(batch, padded_size);
     struct rec_json_parser json = {.batch = batch};
     struct rec_cell ignored;
     uint32_t value_end =
@@ -169,10 +171,9 @@ static void skip_value(struct myco_reader *values)
 int my_decode_rows_into_batch(lua_State *L, const struct my_response *response)
 {
     struct rec_batch *batch = connector_check_batch(L, 2);
-    lua_Integer extra_columns = luaL_checkinteger(L, 3);
+    lua_Integer extra_columns =
+        myco__check_integer(L, 3, "extra_columns", 0, response->column_count);
     luaL_checktype(L, 4, LUA_TTABLE);
-    luaL_argcheck(L, extra_columns >= 0 && extra_columns <= response->column_count, 3,
-        "the number of columns in the MySQL result is out of range");
     uint32_t field_count = response->column_count - (uint32_t)extra_columns;
     struct page_field *fields =
         lua_newuserdatauv(L, (response->column_count + 1) * sizeof *fields, 0);

@@ -8,6 +8,7 @@
 
 #include "connectors/mysql/mysql.h"
 #include "connectors/sql/exact_number.h"
+#include "platform/optional_result.h"
 #include "record/datetime.h"
 #include "record/float.h"
 #include "record/json_string.h"
@@ -25,7 +26,8 @@ static const char *ellipsis_for(struct myco_slice text)
     return text.size > EXCERPT_SIZE_MAX ? "…" : "";
 }
 
-static enum rows_write_result reject_number(
+/* Writes the reason. Always returns ROWS_TOO_WIDE. */
+MYCO_OPTIONAL_RESULT static enum rows_write_result reject_number(
     struct myco_buf *reason, struct myco_slice text, const char *problem)
 {
     myco_buf_printf(reason, "%.*s%s %s", excerpt_size(text), (const char *)text.data,

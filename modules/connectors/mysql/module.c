@@ -8,6 +8,7 @@
 #include "connectors/mysql/binlog.h"
 #include "mycorrizal.h"
 #include "platform/thread.h"
+#include "sandbox/lua_numbers.h"
 
 #define SESSION_METATABLE "mycorrizal.mysql.session"
 
@@ -37,22 +38,15 @@ static char *dup_string_field(lua_State *L, const char *name)
     return copy;
 }
 
-static lua_Integer get_number_field(lua_State *L, const char *name)
-{
-    lua_getfield(L, 1, name);
-    lua_Integer number = lua_isboolean(L, -1) ? lua_toboolean(L, -1) : luaL_optinteger(L, -1, 0);
-    lua_pop(L, 1);
-    return number;
-}
-
 /* connect({host = …, port = …, patience = seconds, …}): the first response reports the outcome. */
 static int open_session(lua_State *L)
 {
     luaL_checktype(L, 1, LUA_TTABLE);
-    struct my_server_config server = {.port = (unsigned)get_number_field(L, "port"),
-        .timeout_s = (unsigned)get_number_field(L, "patience"),
-        .disables_tls = get_number_field(L, "plain") != 0,
-        .verifies_tls = get_number_field(L, "verified") != 0};
+    struct my_server_config server = {
+        .port = (unsigned)myco__opt_integer_field(L, 1, "port", 0, UINT16_MAX, 0),
+        .timeout_s = myco__u32_field(L, 1, "patience"),
+        .disables_tls = record_get_boolean(L, 1, "plain"),
+        .verifies_tls = record_get_boolean(L, 1, "verified")};
     struct my_session **session = record_new_userdata(L, sizeof *session, SESSION_METATABLE, 0);
     server.host = dup_string_field(L, "host");
     server.socket = dup_string_field(L, "socket");
@@ -78,7 +72,9 @@ static int push_wakeup(lua_State *L)
 static int submit_request(lua_State *L, enum my_request request)
 {
     struct my_session *session = check_session(L);
-    lua_Integer page_size = request == MY_REQUEST_SQL ? 0 : luaL_checkinteger(L, 3);
+    lua_Integer page_size = request == MY_REQUEST_SQL
+                                ? 0
+                                : myco__check_integer(L, 3, "page_size", 0, MYCO_LUA_SIZE_MAX);
     struct myco_buf sql = {0};
     size_t text_size;
     const char *text = luaL_checklstring(L, 2, &text_size);
@@ -134,8 +130,9 @@ static int write_rows(lua_State *L)
 {
     struct my_session *session = check_session(L);
     struct myco_slice parts[SQL_PART_COUNT];
-    lua_Integer from = luaL_checkinteger(L, 4), to = luaL_checkinteger(L, 5), pos = from;
-    lua_Integer size = luaL_checkinteger(L, 6), max_bytes = luaL_checkinteger(L, 7);
+    lua_Integer from = myco__check_i64(L, 4, "from"), to = myco__check_i64(L, 5, "to"), pos = from;
+    lua_Integer size = myco__check_i64(L, 6, "size"),
+                max_bytes = myco__check_i64(L, 7, "max_bytes");
     luaL_argcheck(L, size > 0 && (to - from + 1) % size == 0, 6,
         "cannot split the rows into equal groups: the row count is not a multiple of the group "
         "size");

@@ -337,7 +337,8 @@ static void read_delete(struct change_decoder *changes, struct rec_batch *batch,
     struct change_table *table, bool has_full_row)
 {
     struct rec_cell *old = changes->old;
-    reconcile_with_chunk(changes, batch, table, old);
+    /* A delete is emitted even if the copy makes it redundant. */
+    (void)reconcile_with_chunk(changes, batch, table, old);
     for (uint32_t i = 0; i < table->column_count && !has_full_row; i++)
         if (!table->columns[i].is_key) old[i].type = REC_ABSENT;
     struct rec_row *row = add_row(changes, batch, table, OP_DELETE, old);

@@ -94,12 +94,12 @@ static void read_optional_fields(lua_State *L, int index, struct change_table *t
 {
     int top = lua_gettop(L);
     lua_getfield(L, index, "root");
-    table->root_oid = lua_isnil(L, -1) ? table->oid : (uint32_t)lua_tointeger(L, -1);
+    table->root_oid = myco__opt_u32(L, -1, "root", table->oid);
     table->is_keyless = record_get_boolean(L, index, "keyless");
     table->awaits_copy = record_get_boolean(L, index, "awaits_copy");
     if (lua_getfield(L, index, "copied") == LUA_TTABLE) {
         lua_getfield(L, -1, "lsn");
-        table->copy_snapshot_lsn = (uint64_t)lua_tointeger(L, -1);
+        table->copy_snapshot_lsn = (uint64_t)myco__opt_i64(L, -1, "lsn", 0);
         lua_getfield(L, -2, "snapshot");
         table->copy_snapshot = snapshot_parse(lua_isstring(L, -1) ? lua_tostring(L, -1) : "");
     }
@@ -114,12 +114,14 @@ struct change_table *change_table_new(
     size_t column_count = lua_rawlen(L, columns_index);
     for (size_t i = 0; i < column_count; i++) { /* Raise any error before allocating. */
         lua_rawgeti(L, columns_index, (lua_Integer)i + 1);
-        read_column_decoding(L, lua_gettop(L));
+        /* This only validates the column. */
+        (void)read_column_decoding(L, lua_gettop(L));
         lua_pop(L, 1);
     }
-    struct change_table *table = myco_alloc(sizeof *table + column_count * sizeof *table->columns);
     lua_getfield(L, index, "oid");
-    *table = (struct change_table){.oid = (uint32_t)lua_tointeger(L, -1),
+    uint32_t oid = myco__opt_u32(L, -1, "oid", 0);
+    struct change_table *table = myco_alloc(sizeof *table + column_count * sizeof *table->columns);
+    *table = (struct change_table){.oid = oid,
         .name_offset = CHANGE_NO_OFFSET,
         .meta_count = record_get_boolean(L, index, "plain") ? 0 : CHANGE_META_FIELDS,
         .is_copying = record_get_boolean(L, index, "copying"),

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "connectors/sql/exact_number.h"
+#include "platform/optional_result.h"
 #include "postgres.h"
 #include "record/json_string.h"
 #include "record/nested_json.h"
@@ -116,7 +117,8 @@ static void scan_digits(struct time_scanner *scan, int count)
     }
 }
 
-static bool accept_char(struct time_scanner *scan, const char *chars)
+/* Skips the next character if it is one of `chars`, and returns whether it was. */
+MYCO_OPTIONAL_RESULT static bool accept_char(struct time_scanner *scan, const char *chars)
 {
     if (scan->failed || scan->pos >= scan->end || !strchr(chars, *scan->pos)) return false;
     scan->pos++;
@@ -314,7 +316,8 @@ static void write_array(struct myco_buf *out, struct myco_slice list)
         if (json[pos] == '"' || json[pos] == '{') {
             struct rec_json_iter iterator = {
                 .data = json, .next = (uint32_t)pos, .end = (uint32_t)list.size, .is_list = true};
-            rec_json_iter_next(&iterator);
+            /* A value starts at `pos`, so the iterator finds it. */
+            (void)rec_json_iter_next(&iterator);
             write_element(out, (struct myco_slice){json + pos, iterator.size});
             pos += iterator.size;
             continue;

@@ -9,9 +9,11 @@
 
 #include "connectors/lua_type.h"
 #include "platform/clock.h"
+#include "platform/optional_result.h"
 #include "platform/socket_set.h"
 #include "platform/uv_errno.h"
 #include "postgres.h"
+#include "sandbox/lua_numbers.h"
 
 #define SESSION_TYPE        "mycorrizal.postgres.session"
 #define CONN_PARAMS_MAX     64
@@ -34,7 +36,7 @@ static void clear_result(struct session *session)
 static void unwatch_socket(struct session *session)
 {
     if (session->watched != MYCO_NO_SOCKET)
-        myco_os_socket_set_watch(session->sockets, session->watched, 0);
+        (void)myco_os_socket_set_watch(session->sockets, session->watched, 0); /* Cannot fail. */
     session->watched = MYCO_NO_SOCKET;
 }
 
@@ -62,8 +64,9 @@ static struct session *check_session(lua_State *L)
     return session;
 }
 
-/* Pushes nil and libpq's error message, without its trailing newline. */
-static int push_libpq_error(lua_State *L, const struct session *session)
+/* Pushes nil and libpq's error message, without its trailing newline.
+ * Always returns 2, the number of values. */
+MYCO_OPTIONAL_RESULT static int push_libpq_error(lua_State *L, const struct session *session)
 {
     const char *message = PQerrorMessage(session->conn);
     size_t message_size = strlen(message);
@@ -272,9 +275,9 @@ static int describe_columns(lua_State *L)
 static int put_copy_data(lua_State *L)
 {
     struct session *session = check_session(L);
-    struct myco_slice text =
-        rows_encoded_text(L, &pg_rows_format, 2, luaL_checkinteger(L, 3), luaL_checkinteger(L, 4));
-    size_t sent_bytes = (size_t)luaL_checkinteger(L, 5);
+    struct myco_slice text = rows_encoded_text(
+        L, &pg_rows_format, 2, myco__check_i64(L, 3, "from"), myco__check_i64(L, 4, "to"));
+    size_t sent_bytes = myco__check_size(L, 5, "offset");
     luaL_argcheck(L, sent_bytes <= text.size, 5, "offset out of range");
     size_t chunk_size =
         text.size - sent_bytes < COPY_CHUNK_SIZE ? text.size - sent_bytes : COPY_CHUNK_SIZE;

@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "connectors/batch.h"
 #include "connectors/lua_type.h"
+#include "sandbox/lua_numbers.h"
 
 #define DECODER_TYPE "mycorrizal.postgres.changes"
 
@@ -163,10 +164,10 @@ static int reset_decoder(lua_State *L)
 {
     struct change_decoder *changes = check_decoder(L);
     changes->position = (struct change_log_position){
-        (uint64_t)luaL_checkinteger(L, 2), (uint32_t)luaL_checkinteger(L, 3)};
+        (uint64_t)myco__check_i64(L, 2, "lsn"), myco__check_u32(L, 3, "count")};
     changes->in_transaction = changes->saw_marker = changes->has_pending_update = false;
     forget_tables(changes); /* The server describes the tables again in a new stream. */
-    changes->seen_xids.horizon_xid = (uint32_t)luaL_optinteger(L, 4, 0);
+    changes->seen_xids.horizon_xid = myco__opt_u32(L, 4, "horizon_xid", 0);
     changes->seen_xids.added_count = 0;
     copy_chunk_free(&changes->chunk);
     return 0;
@@ -177,7 +178,7 @@ static int set_stop_position(lua_State *L)
 {
     struct change_decoder *changes = check_decoder(L);
     changes->stop = (struct change_log_position){
-        (uint64_t)luaL_optinteger(L, 2, 0), (uint32_t)luaL_optinteger(L, 3, 0)};
+        (uint64_t)myco__opt_i64(L, 2, "lsn", 0), myco__opt_u32(L, 3, "count", 0)};
     return 0;
 }
 
@@ -211,7 +212,7 @@ static int define_table_decoding(lua_State *L)
 static int set_table_is_copying(lua_State *L)
 {
     struct change_decoder *changes = check_decoder(L);
-    uint32_t table_oid = (uint32_t)luaL_checkinteger(L, 2);
+    uint32_t table_oid = myco__check_u32(L, 2, "oid");
     for (uint32_t i = 0; i < changes->table_count; i++)
         if (changes->tables[i]->root_oid == table_oid)
             changes->tables[i]->is_copying = lua_toboolean(L, 3);
@@ -253,7 +254,7 @@ static int decode_changes(lua_State *L)
     struct change_decoder *changes = check_decoder(L);
     PGconn *conn = pg_connection(L, 2);
     struct rec_batch *batch = connector_check_batch(L, 3);
-    size_t batch_limit = (size_t)luaL_checkinteger(L, 4);
+    size_t batch_limit = myco__check_size(L, 4, "limit");
     change_begin_batch(changes, batch);
     for (bool has_polled = false;;) {
         char *bytes;

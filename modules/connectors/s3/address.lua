@@ -63,6 +63,9 @@ function M.from_options(options, base)
   if (options.access_key == nil) ~= (options.secret_key == nil) then
     return nil, "the options access_key and secret_key must be set together", "EINVAL"
   end
+  if options.access_key and math.max(#options.access_key, #options.secret_key) > 128 then
+    return nil, "the options access_key and secret_key must be at most 128 bytes long", "EINVAL"
+  end
   local query_params = { query ~= "" and query or nil }
   for _, name in ipairs { "endpoint", "region", "path_style", "ca", "profile" } do
     local value = options[name]

@@ -7,6 +7,7 @@
 #include "connectors/lua_type.h"
 #include "mycorrizal.h"
 #include "request_thread.h"
+#include "sandbox/lua_numbers.h"
 
 #define WORKER_METATABLE  "mycorrizal.s3.line"
 #define BODY_METATABLE    "mycorrizal.s3.body"
@@ -86,9 +87,7 @@ static struct s3_body *check_body(lua_State *L, int index)
 /* body(size): returns an empty body that can hold up to `size` bytes. */
 static int new_body(lua_State *L)
 {
-    lua_Integer size = luaL_checkinteger(L, 1);
-    luaL_argcheck(L, size > 0 && (uint64_t)size <= SIZE_MAX, 1,
-        "the size of an S3 request body must be positive and fit in memory");
+    lua_Integer size = myco__check_integer(L, 1, "size", 1, MYCO_LUA_SIZE_MAX);
     struct s3_body **body = lua_newuserdatauv(L, sizeof *body, 0);
     *body = NULL;
     luaL_setmetatable(L, BODY_METATABLE);
@@ -102,9 +101,7 @@ static int add_to_body(lua_State *L)
     struct s3_body *body = check_body(L, 1);
     size_t size, space = body->bytes.size_max - body->bytes.size;
     const char *text = luaL_checklstring(L, 2, &size);
-    lua_Integer start_pos = luaL_checkinteger(L, 3);
-    luaL_argcheck(L, start_pos >= 1 && (size_t)start_pos <= size + 1, 3,
-        "the start position is outside the string to upload");
+    lua_Integer start_pos = myco__check_integer(L, 3, "start", 1, (lua_Integer)size + 1);
     size_t added_size = size - (size_t)start_pos + 1;
     if (added_size > space) added_size = space;
     myco_buf_bytes(&body->bytes, text + start_pos - 1, added_size);
@@ -146,7 +143,8 @@ static int submit_request(lua_State *L)
 {
     const char *query[S3_QUERY_PARAMETERS_MAX][2], *header[S3_HEADERS_MAX - 1][2];
     struct s3_worker *worker = check_worker(L);
-    lua_Integer id = luaL_checkinteger(L, 2), response_max = luaL_optinteger(L, 8, 1 << 20);
+    lua_Integer id = myco__check_integer(L, 2, "id", 1, INT64_MAX),
+                response_max = myco__opt_integer(L, 8, "response_max", 0, INT64_MAX, 1 << 20);
     const char *method = http_methods[luaL_checkoption(L, 3, NULL, http_methods)];
     const char *key = luaL_optstring(L, 4, NULL);
     size_t query_count = read_name_value_pairs(L, 5, query_names, query, S3_QUERY_PARAMETERS_MAX);

@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "connectors/lua_type.h"
 #include "connectors/sql/rows_private.h"
+#include "sandbox/lua_numbers.h"
 
 #define CHANGE_LIST_METATABLE "mycorrizal.effect"
 
@@ -144,7 +145,7 @@ static int assign_destinations(lua_State *L)
     changes->has_whole_rows = lua_toboolean(L, 3);
     for (uint32_t i = 0; i < changes->table_count; i++) {
         lua_rawgeti(L, 2, (lua_Integer)i + 1);
-        changes->tables[i].partition = (uint32_t)luaL_checkinteger(L, -1);
+        changes->tables[i].partition = myco__check_u32(L, -1, "partition");
         lua_pop(L, 1);
     }
     return 0;

@@ -18,6 +18,7 @@
 #include "record/json_string.h"
 #include "record/utf8.h"
 #include "record/value.h"
+#include "sandbox/lua_numbers.h"
 
 /* The text buffer is freed once its capacity exceeds 2 * (last batch's size) + TEXT_SLACK_MAX. */
 enum { TEXT_SLACK_MAX = 64 * 1024 };
@@ -68,7 +69,8 @@ static void read_column_definition(lua_State *L, struct row_encoder *rows, bool 
     lua_getfield(L, -2, "kind");
     column->definition.kind = luaL_checkoption(L, -1, rows->format->kinds[0], rows->format->kinds);
     lua_pop(L, 2);
-    column->definition.type_modifier = (int)record_get_integer(L, -1, "size", 0);
+    column->definition.type_modifier =
+        (int)myco__opt_integer_field(L, -1, "size", INT_MIN, INT_MAX, 0);
     column->definition.is_created_from_source = record_get_boolean(L, -1, "is_created");
     column->definition.removes_nul = record_get_boolean(L, -1, "removes_nul");
     column->is_base64 = record_get_boolean(L, -1, "is_base64");
@@ -563,8 +565,8 @@ static int encode_batch(lua_State *L)
     enum change_order order = lua_toboolean(L, 6) ? CHANGES_IN_ORDER : CHANGES_MERGED;
     if (lua_type(L, 6) == LUA_TSTRING) order = luaL_checkoption(L, 6, NULL, orders);
     if (changes)
-        merge_table_changes(L, rows, batch, (uint32_t)luaL_checkinteger(L, 5), order, REJECTED_SLOT,
-            unknown_fields_slot);
+        merge_table_changes(L, rows, batch, myco__check_u32(L, 5, "partition"), order,
+            REJECTED_SLOT, unknown_fields_slot);
     else
         add_all_rows(L, rows, batch, REJECTED_SLOT, unknown_fields_slot);
     bool needs_sort = changes || (rows->set_count > 1 && !rows->format->keeps_input_order &&
@@ -633,9 +635,7 @@ static int list_statement_groups(lua_State *L)
 static int get_source_row(lua_State *L)
 {
     const struct row_encoder *rows = check_encoder(L);
-    lua_Integer entry_number = luaL_checkinteger(L, 2);
-    luaL_argcheck(L, entry_number >= 1 && entry_number <= rows->entry_count, 2,
-        "the row number is outside the batch of records");
+    lua_Integer entry_number = myco__check_integer(L, 2, "row", 1, rows->entry_count);
     lua_pushinteger(L, (lua_Integer)rows->entries[entry_number - 1].row + 1);
     return 1;
 }

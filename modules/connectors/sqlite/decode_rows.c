@@ -8,6 +8,7 @@
 #include "connectors/sql/change_fields.h"
 #include "connectors/sql/result_page.h"
 #include "record/float.h"
+#include "sandbox/lua_numbers.h"
 #include "sqlite.h"
 
 static void decode_integer(
@@ -131,9 +132,8 @@ static void skip_value(struct myco_reader *values)
 int sq_add_page_rows_to_batch(lua_State *L, const struct sq_response *response)
 {
     struct rec_batch *batch = connector_check_batch(L, 2);
-    lua_Integer extra_columns = luaL_checkinteger(L, 3);
-    luaL_argcheck(L, extra_columns >= 0 && extra_columns <= response->column_count, 3,
-        "the number of columns in the SQLite result is out of range");
+    lua_Integer extra_columns =
+        myco__check_integer(L, 3, "extra_columns", 0, response->column_count);
     lua_settop(L, 4);
     uint32_t count = response->column_count - (uint32_t)extra_columns;
     struct page_field *fields = lua_newuserdatauv(L, (count + 1) * sizeof *fields, 0);
@@ -146,7 +146,8 @@ int sq_add_page_rows_to_batch(lua_State *L, const struct sq_response *response)
         myco_read_slice(&columns);                        /* The declared type. */
     }
     bool is_change = !lua_isnoneornil(L, 4);
-    lua_Integer delete_column_count = luaL_optinteger(L, 4, count);
+    lua_Integer delete_column_count =
+        myco__opt_integer(L, 4, "delete_columns", 0, UINT32_MAX, count);
     for (uint32_t i = 2; is_change && i < count; i++) /* The first two are _op and _table. */
         if (change_is_reserved_name(fields[i].name))
             fields[i].name = change_push_field_name(L, fields[i].name);

@@ -5,11 +5,13 @@
 #include <string.h>
 
 #include "connectors/sql/exact_number.h"
+#include "platform/optional_result.h"
 #include "record/json_string.h"
 #include "record/number.h"
 #include "sqlite.h"
 
-static enum rows_write_result write_tagged_bytes(
+/* Always returns ROWS_WRITTEN. A lack of memory marks `out` as failed. */
+MYCO_OPTIONAL_RESULT static enum rows_write_result write_tagged_bytes(
     struct myco_buf *out, uint8_t type, struct myco_slice bytes)
 {
     myco_buf_u8(out, type);

@@ -5,6 +5,7 @@
 
 #include "connectors/lua_type.h"
 #include "mycorrizal.h"
+#include "sandbox/lua_numbers.h"
 #include "sqlite.h"
 
 #define DATABASE_TYPE "mycorrizal.sqlite.database"
@@ -36,7 +37,7 @@ static int open_database(lua_State *L)
         SQLITE_OPEN_READWRITE, SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE, SQLITE_OPEN_READONLY};
     int flags = mode_flags[luaL_checkoption(L, 3, "write", mode_names)];
     struct sq_database **database = record_new_userdata(L, sizeof *database, DATABASE_TYPE, 0);
-    *database = sq_open(path, flags, (int)luaL_checkinteger(L, 2));
+    *database = sq_open(path, flags, (int)myco__check_integer(L, 2, "patience", 0, INT_MAX));
     if (!*database)
         return luaL_error(L, "cannot start a thread for the SQLite database: %s", strerror(errno));
     return 1;
@@ -58,8 +59,7 @@ static int execute_sql(lua_State *L)
 /* page(sql, size): requests about `size` bytes of rows. Call take() and then fill() for them. */
 static int request_row_page(lua_State *L)
 {
-    lua_Integer size = luaL_checkinteger(L, 3);
-    luaL_argcheck(L, size > 0, 3, "the page size must be positive");
+    lua_Integer size = myco__check_integer(L, 3, "page_size", 1, MYCO_LUA_SIZE_MAX);
     sq_execute(check_database(L), luaL_checkstring(L, 2), (size_t)size);
     return 0;
 }
@@ -97,9 +97,9 @@ static int write_rows(lua_State *L)
 {
     struct sq_database *database = check_database(L);
     const char *sql = luaL_checkstring(L, 2);
-    lua_Integer from = luaL_checkinteger(L, 4), to = luaL_checkinteger(L, 5);
-    lua_Integer columns = luaL_checkinteger(L, 6), size = luaL_checkinteger(L, 7);
-    luaL_argcheck(L, size > 0, 7, "the number of rows per statement must be positive");
+    lua_Integer from = myco__check_i64(L, 4, "from"), to = myco__check_i64(L, 5, "to");
+    lua_Integer columns = myco__check_integer(L, 6, "columns", 0, INT32_MAX),
+                size = myco__check_integer(L, 7, "size", 1, INT32_MAX / (columns + 1));
     struct myco_slice rows = rows_encoded_text(L, &sq_rows_format, 3, from, to);
     if (!sq_write_rows(database, sql, rows, (uint32_t)((to - from + 1) / size),
             (uint32_t)(columns * size), lua_toboolean(L, 8)))

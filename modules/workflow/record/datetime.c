@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "platform/optional_result.h"
 #include "platform/text.h"
 
 enum { SECONDS_PER_DAY = 86400 };
@@ -73,7 +74,8 @@ static bool read_digits(struct cursor *cursor, int min_digits, int max_digits, i
     return digit_count >= min_digits;
 }
 
-static bool accept_char(struct cursor *cursor, char c)
+/* Skips the next character if it is `c`, and returns whether it was. */
+MYCO_OPTIONAL_RESULT static bool accept_char(struct cursor *cursor, char c)
 {
     if (cursor->pos == cursor->end || *cursor->pos != c) return false;
     cursor->pos++;

@@ -413,9 +413,10 @@ static int begin_profiling_rows(struct rec_sniffer *sniffer)
     if (rec_profile_init(&sniffer->profile, sniffer->table.width) < 0)
         return myco_err(&sniffer->err, MYCO_ENOMEM, "out of memory while analysing the columns");
     const struct rec_option *type;
-    /* Unlike `types`, these types convert nothing, and the table need not have their columns. */
+    /* Unlike `types`, these types convert nothing. */
     for (size_t cursor = 0; (type = rec_options_next(sniffer->input.given, "declared", &cursor));)
-        set_column_kind(sniffer, type);
+        /* The table need not have the column. */
+        (void)set_column_kind(sniffer, type);
     for (size_t cursor = 0; (type = rec_options_next(sniffer->input.given, "types", &cursor));)
         if ((result = apply_type_option(sniffer, type)) < 0) return result;
     if (sniffer->table.has_data_above) {

@@ -5,6 +5,8 @@
 
 #include <string.h>
 
+#include "base/mem.h"
+#include "base/numbers.h"
 #include "record/detect_header.h"
 #include "record/number.h"
 #include "record/simd_scan.h"
@@ -305,7 +307,12 @@ int rec_table_detect(
     table->dialect.skips_spaces =
         sample.spaced_fields && !sample.unspaced_fields && table->dialect.separator != '\t';
     table->dialect.quotes_all = sample.quoted_fields && !sample.bare_fields && !sample.empty_fields;
-    struct header_search search = {table, &sample, text, is_eof, {0}};
+    struct header_search search = {table, &sample, text, is_eof, {.capacity = 1}};
+    for (uint32_t i = 0; i < sample.row_count; i++)
+        search.row.capacity = max_u32(search.row.capacity, sample.rows[i].field_count);
+    search.row.fields = myco_try_alloc(search.row.capacity * sizeof *search.row.fields);
+    if (!search.row.fields)
+        return myco_err(err, MYCO_ENOMEM, "out of memory for the table's header");
     uint32_t first_row = name_columns_and_find_start_row(&search);
     if (sample.width == 2 && table->dialect.separator == ',')
         table->is_certain &= table->header_line && rec_sample_is_above_values(&search, first_row);

@@ -14,7 +14,8 @@ const struct rec_csv_row *rec_sample_read_row(struct header_search *search, uint
 {
     struct rec_csv_dialect dialect = search->table->dialect;
     dialect.skips_spaces = true;
-    rec_csv_read_row(&search->row, &dialect, search->text, search->sample->rows[index].offset,
+    /* The row was complete when it was sampled, and search->row has room for its fields. */
+    (void)rec_csv_read_row(&search->row, &dialect, search->text, search->sample->rows[index].offset,
         search->is_eof, 0);
     return &search->row;
 }

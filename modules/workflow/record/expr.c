@@ -70,7 +70,8 @@ static __attribute__((noinline)) struct rec_cell to_column_type(
                        : column.type == REC_UUID ? "uuid"
                                                  : NULL;
     other = rec_cell_unescaped(batch, other);
-    if (type) rec_cast_value(batch, &other, rec_cast_find_type(myco_str(type)));
+    /* A value that does not fit the type is compared unchanged. */
+    if (type) (void)rec_cast_value(batch, &other, rec_cast_find_type(myco_str(type)));
     if (column.type == REC_BYTES) other.type = REC_BYTES;
     if (column.type == REC_STRING) other.flags |= REC_SQL_COLUMN;
     return other;

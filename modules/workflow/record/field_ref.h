@@ -4,6 +4,7 @@
 #pragma once
 
 #include "base/err.h"
+#include "platform/optional_result.h"
 #include "record/row_group.h"
 
 enum { REC_LOOKUP_CACHE_SIZE = 8 };
@@ -76,11 +77,14 @@ static inline struct rec_cell *rec_lookup_find_or_add_cell(
     struct rec_lookup *lookup, struct rec_batch *batch, struct rec_row *row)
 {
     int index = rec_lookup_find(lookup, batch, row);
-    return index >= 0 ? &batch->cells[row->first_cell + (uint32_t)index]
-                      : rec_lookup_add_cell_to_row(lookup, batch, row);
+    if (index >= 0) return &batch->cells[row->first_cell + (uint32_t)index];
+    struct rec_cell *cell = rec_lookup_add_cell_to_row(lookup, batch, row);
+    if (!cell && !batch->failed && !row->flags)
+        rec_fail_row(batch, row, "cannot add a field: the record already has 65,535 fields");
+    return cell;
 }
-/* Sets the field, adding it if necessary. Returns false if memory runs out. */
-static inline bool rec_lookup_set(
+/* Sets the field, adding it if necessary. Returns false if the row or the batch has failed. */
+MYCO_OPTIONAL_RESULT static inline bool rec_lookup_set(
     struct rec_lookup *lookup, struct rec_batch *batch, struct rec_row *row, struct rec_cell value)
 {
     struct rec_cell *cell = rec_lookup_find_or_add_cell(lookup, batch, row);

@@ -5,6 +5,7 @@
  * determine the state, so a source can resume there after a restart. */
 #include "base/err.h"
 #include "base/mem.h"
+#include "platform/optional_result.h"
 #include "record/json.h"
 #include "record/json_string.h"
 #include "record/option.h"
@@ -49,7 +50,9 @@ struct document_parse_state {
     bool is_record_open; /* The document continues after batch->parsed. */
 };
 
-static bool set_error(struct document_parse_state *state, uint32_t pos, const char *expected)
+/* Always returns false. */
+MYCO_OPTIONAL_RESULT static bool set_error(
+    struct document_parse_state *state, uint32_t pos, const char *expected)
 {
     state->json.error_offset = pos;
     state->json.error_message = expected;
@@ -404,7 +407,10 @@ static bool read_tokens(struct document_parse_state *state)
         if (!read_next_token(state)) break;
         reset_bracket_scan(document);
     }
-    if (state->needs_input && !document->scanned) is_value_complete(document, batch, state->offset);
+    if (state->needs_input && !document->scanned) {
+        /* Starts the scan that the next read resumes. */
+        (void)is_value_complete(document, batch, state->offset);
+    }
     return false;
 }
 

@@ -2,6 +2,7 @@
  * fields from one line, which may be a line of the input or a string inside a record. */
 #pragma once
 
+#include "platform/optional_result.h"
 #include "record/option.h"
 
 struct rec_line_reader {
@@ -33,7 +34,9 @@ static inline uint8_t rec_line_peek(const struct rec_line_cursor *cursor)
     return cursor->pos < cursor->end ? cursor->batch->data[cursor->pos] : 0;
 }
 
-static inline bool rec_line_accept(struct rec_line_cursor *cursor, uint8_t byte)
+/* Skips the next byte if it is `byte`, and returns whether it was. */
+MYCO_OPTIONAL_RESULT static inline bool rec_line_accept(
+    struct rec_line_cursor *cursor, uint8_t byte)
 {
     if (cursor->pos == cursor->end || cursor->batch->data[cursor->pos] != byte) return false;
     cursor->pos++;

@@ -108,7 +108,8 @@ static bool locate_fields(struct myco_slice *spans, struct rec_line_cursor curso
     spans[ACCESS_STATUS] = rec_line_read_until(&cursor, ' ');
     spans[ACCESS_SIZE] = rec_line_read_until(&cursor, ' ');
     if (!rec_is_all_digits(spans[ACCESS_STATUS])) return false;
-    if (read_quoted(&cursor, &spans[ACCESS_REFERRER])) read_quoted(&cursor, &spans[ACCESS_AGENT]);
+    if (read_quoted(&cursor, &spans[ACCESS_REFERRER]))
+        (void)read_quoted(&cursor, &spans[ACCESS_AGENT]); /* The user agent is optional. */
     spans[ACCESS_MORE] =
         (struct myco_slice){cursor.batch->data + cursor.pos, (size_t)(cursor.end - cursor.pos)};
     return true;

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "platform/optional_result.h"
 #include "record/datetime.h"
 
 static const char *const notation_names[REC_NOTATION_COUNT] = {"", "dmy", "mdy", "comma", "point"};
@@ -24,14 +25,16 @@ struct cursor {
     const uint8_t *pos, *end;
 };
 
-static bool accept_byte(struct cursor *in, uint8_t byte)
+/* Skips the next byte if it is `byte`, and returns whether it was. */
+MYCO_OPTIONAL_RESULT static bool accept_byte(struct cursor *in, uint8_t byte)
 {
     if (in->pos == in->end || *in->pos != byte) return false;
     in->pos++;
     return true;
 }
 
-static bool skip_spaces(struct cursor *in)
+/* Returns whether there were any spaces. */
+MYCO_OPTIONAL_RESULT static bool skip_spaces(struct cursor *in)
 {
     const uint8_t *start_pos = in->pos;
     while (accept_byte(in, ' ')) continue;

@@ -39,7 +39,8 @@ static void run_filter(struct rec_step *step, struct rec_batch *batch)
     struct rec_cell results[REC_ROW_GROUP_MAX];
     rec_expr_bind_batch(filter->condition, batch);
     for (uint32_t next = 0; rec_row_group_next(&group, batch, &next);) {
-        rec_expr_eval_group(filter->condition, &group, results);
+        /* The loop below evaluates the rows whose result is REC_UNEVALUATED. */
+        (void)rec_expr_eval_group(filter->condition, &group, results);
         for (size_t i = 0; i < group.row_count; i++) {
             uint8_t type = results[i].type;
             struct rec_row *row = group.rows[i];

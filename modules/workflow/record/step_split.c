@@ -63,7 +63,7 @@ static void split_row(
         if (split->spread && element.type == REC_MAP) {
             add_map_as_fields(batch, row, element);
         } else if (split->into) {
-            if (!rec_lookup_set(&split->lookup, batch, row, element)) return;
+            rec_lookup_set(&split->lookup, batch, row, element);
         } else {
             rec_ref_set(&split->ref, batch, row, element);
         }

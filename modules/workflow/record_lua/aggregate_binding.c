@@ -95,9 +95,10 @@ static struct partial_aggregate_call *read_summary_plan(lua_State *L, struct rec
     static const struct rec_time_options utc;
     bool has_calendar = lua_getfield(L, PLAN_ARG, "calendar") != LUA_TNIL;
     summary->times = has_calendar ? luaL_checkudata(L, -1, CALENDAR_METATABLE) : &utc;
-    summary->now_ms = record_get_integer(L, PLAN_ARG, "now_ms", 0);
-    summary->window_ms = record_get_integer(L, PLAN_ARG, "every_ms", 0);
-    summary->watermark_ms = record_get_integer(L, PLAN_ARG, "closed_ms", 0);
+    summary->now_ms = myco__opt_integer_field(L, PLAN_ARG, "now_ms", INT64_MIN, INT64_MAX, 0);
+    summary->window_ms = myco__opt_integer_field(L, PLAN_ARG, "every_ms", INT64_MIN, INT64_MAX, 0);
+    summary->watermark_ms =
+        myco__opt_integer_field(L, PLAN_ARG, "closed_ms", INT64_MIN, INT64_MAX, 0);
     return state;
 }
 
@@ -258,7 +259,8 @@ static int calendar_read(lua_State *L)
 /* calendar:show(time_ms): returns the time in ISO 8601, with the zone's offset. */
 static int calendar_show(lua_State *L)
 {
-    int64_t time_ms = luaL_checkinteger(L, 2), fraction_ms = (time_ms % 1000 + 1000) % 1000;
+    int64_t time_ms = myco__check_i64(L, 2, "time_ms"),
+            fraction_ms = (time_ms % 1000 + 1000) % 1000;
     struct rec_datetime datetime = {.seconds = (time_ms - fraction_ms) / 1000,
         .nanos = (uint32_t)fraction_ms * 1000000,
         .fraction_digits = fraction_ms ? 3 : 0,
@@ -273,7 +275,7 @@ static int calendar_show(lua_State *L)
 
 static int64_t check_window_length(lua_State *L)
 {
-    int64_t length_ms = luaL_checkinteger(L, 2);
+    int64_t length_ms = myco__check_i64(L, 2, "length_ms");
     luaL_argcheck(L, length_ms > 0, 2, "the length of a window must be positive");
     return length_ms;
 }
@@ -281,16 +283,16 @@ static int64_t check_window_length(lua_State *L)
 /* calendar:window_start(length_ms, time_ms) */
 static int calendar_window_start(lua_State *L)
 {
-    lua_pushinteger(
-        L, rec_window_start_ms(check_calendar(L), check_window_length(L), luaL_checkinteger(L, 3)));
+    lua_pushinteger(L, rec_window_start_ms(check_calendar(L), check_window_length(L),
+                           myco__check_i64(L, 3, "time_ms")));
     return 1;
 }
 
 /* calendar:window_end(length_ms, start_ms) */
 static int calendar_window_end(lua_State *L)
 {
-    lua_pushinteger(
-        L, rec_window_end_ms(check_calendar(L), check_window_length(L), luaL_checkinteger(L, 3)));
+    lua_pushinteger(L, rec_window_end_ms(check_calendar(L), check_window_length(L),
+                           myco__check_i64(L, 3, "start_ms")));
     return 1;
 }
 

@@ -111,7 +111,7 @@ static int batch_borrow_memory(lua_State *L)
 /* seek(begin [, lines]): sets the input's byte offset and line count; see rec_batch_seek(). */
 static int batch_seek(lua_State *L)
 {
-    lua_Integer begin = luaL_checkinteger(L, 2), lines = luaL_optinteger(L, 3, 0);
+    lua_Integer begin = myco__check_i64(L, 2, "offset"), lines = myco__opt_i64(L, 3, "lines", 0);
     luaL_argcheck(L, begin >= 0, 2, "the offset must not be negative");
     luaL_argcheck(L, lines >= 0, 3, "the line count must not be negative");
     rec_batch_seek(check_batch(L), (uint64_t)begin, (uint64_t)lines);
@@ -265,7 +265,7 @@ static int batch_rows(lua_State *L)
 static int batch_sample(lua_State *L)
 {
     struct rec_batch *batch = check_batch(L);
-    lua_Integer number = luaL_checkinteger(L, 2), limit = luaL_checkinteger(L, 3);
+    lua_Integer number = myco__check_i64(L, 2, "row"), limit = myco__check_i64(L, 3, "limit");
     struct myco_buf *out = &myco__record_engine_of(L, 1)->scratch;
     luaL_argcheck(L, number >= 1, 2, "the row number is out of range");
     lua_newtable(L);
@@ -376,7 +376,7 @@ static int batch_failures(lua_State *L)
 static int batch_get_row_origin(lua_State *L)
 {
     struct rec_batch *batch = check_batch(L);
-    lua_Integer row = luaL_checkinteger(L, 2);
+    lua_Integer row = myco__check_i64(L, 2, "row");
     luaL_argcheck(L, row >= 1 && row <= batch->row_count, 2, "the row number is out of range");
     lua_createtable(L, 0, 8);
     set_origin_fields(L, batch, &batch->rows[row - 1]);
@@ -388,7 +388,7 @@ static int batch_get_row_origin(lua_State *L)
 static int batch_mark_row_failed(lua_State *L)
 {
     struct rec_batch *batch = check_batch(L);
-    lua_Integer row = luaL_checkinteger(L, 2);
+    lua_Integer row = myco__check_i64(L, 2, "row");
     luaL_argcheck(L, row >= 1 && row <= batch->row_count, 2, "the row number is out of range");
     rec_fail_row(batch, &batch->rows[row - 1], "%s", luaL_checkstring(L, 3));
     return 0;
@@ -398,7 +398,7 @@ static int batch_mark_row_failed(lua_State *L)
 static int batch_keep_failures(lua_State *L)
 {
     struct rec_batch *batch = check_batch(L);
-    lua_Integer count = luaL_checkinteger(L, 2);
+    lua_Integer count = myco__check_i64(L, 2, "count");
     while (batch->failure_count && batch->failure_count > count)
         batch->rows[batch->failures[--batch->failure_count].row].flags &= (uint16_t)~REC_FAILED;
     return 0;

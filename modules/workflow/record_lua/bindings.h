@@ -11,6 +11,7 @@
 #include "record/batch.h"
 #include "record/step.h"
 #include "record_lua/transform/lua_sandbox.h"
+#include "sandbox/lua_numbers.h"
 
 #define MYCO_LUA_RECORD_ENGINE   "mycorrizal.record.engine"
 #define MYCO_LUA_BATCH_METATABLE "mycorrizal.record.batch"
@@ -177,15 +178,6 @@ static inline void *record_new_userdata(lua_State *L, size_t size, const char *t
 static inline void record_push_slice(lua_State *L, struct myco_slice slice)
 {
     lua_pushlstring(L, slice.size ? slice.data : "", slice.size);
-}
-
-static inline lua_Integer record_get_integer(
-    lua_State *L, int table, const char *name, lua_Integer fallback)
-{
-    lua_getfield(L, table, name);
-    lua_Integer value = luaL_optinteger(L, -1, fallback);
-    lua_pop(L, 1);
-    return value;
 }
 
 static inline bool record_get_boolean(lua_State *L, int table, const char *name)

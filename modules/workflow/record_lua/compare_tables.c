@@ -179,7 +179,7 @@ static void push_differing_key(lua_State *L, const struct entry *entry)
 static int take_differing_keys(lua_State *L)
 {
     struct table_comparison *self = check_comparison(L);
-    lua_Integer limit = luaL_checkinteger(L, 2), count = 0;
+    lua_Integer limit = myco__check_i64(L, 2, "limit"), count = 0;
     lua_newtable(L);
     while (count < limit && self->next_bucket_to_report < self->end) {
         struct entry **link = &self->buckets[self->next_bucket_to_report].entries;
@@ -257,7 +257,7 @@ static int new_comparison(lua_State *L)
         "moment", "time", "uuid", "microseconds", "json", NULL};
     luaL_checktype(L, 1, LUA_TTABLE);
     luaL_checktype(L, 2, LUA_TTABLE);
-    size_t memory_max = myco_clamp_size((uint64_t)luaL_checkinteger(L, 3));
+    size_t memory_max = myco_clamp_size(myco__check_u64(L, 3, "memory"));
     uint32_t column_count = (uint32_t)lua_rawlen(L, 1), key_count = (uint32_t)lua_rawlen(L, 2);
     struct table_comparison *self =
         lua_newuserdatauv(L, sizeof *self + column_count * sizeof(struct column), 0);

@@ -67,7 +67,8 @@ static int write_blocks(struct bulk_writer *bulk, const uint8_t **from, const ui
     int error = 0;
     if (*from < end && !bulk->is_buffered && myco_os_file_set_direct(bulk->fd, true)) {
         error = write_all(bulk->fd, from, end);
-        myco_os_file_set_direct(bulk->fd, false);
+        /* If this fails, so does the next unaligned write. */
+        (void)myco_os_file_set_direct(bulk->fd, false);
     }
     if (error && error != EINVAL) return error;
     bulk->is_buffered = *from < end;
@@ -97,7 +98,8 @@ static void on_write_work(uv_work_t *work)
     struct bulk_writer *bulk = work->data;
     int error = bulk->error ? truncate_file(bulk) : 0;
     if (!error) error = flush_write_buffer(bulk);
-    if (error) truncate_file(bulk); /* Undo a partial write. If this fails, the retry does it. */
+    if (error)
+        (void)truncate_file(bulk); /* Undo a partial write. If this fails, the retry does it. */
     bulk->error = error;
     uv_sem_post(&bulk->finished_semaphore);
 }
@@ -227,9 +229,8 @@ int myco__batch_write_direct_io(lua_State *L)
 /* bulk(fd, size): creates a bulk writer for a file of this size that is open for appending. */
 static int new_bulk_writer(lua_State *L)
 {
-    int fd = (int)luaL_checkinteger(L, 1);
-    lua_Integer size = luaL_checkinteger(L, 2);
-    luaL_argcheck(L, size >= 0, 2, "the size in bytes is out of range");
+    int fd = (int)myco__check_integer(L, 1, "fd", 0, INT_MAX);
+    lua_Integer size = myco__check_integer(L, 2, "size", 0, INT64_MAX);
     struct bulk_writer **handle = lua_newuserdatauv(L, sizeof(struct bulk_writer *), 0);
     *handle = NULL;
     int own_fd = myco_os_file_duplicate(fd);

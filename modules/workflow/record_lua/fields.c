@@ -73,7 +73,6 @@ int myco__batch_copy_fields(lua_State *L)
 int myco__batch_drop_row(lua_State *L)
 {
     struct rec_batch *batch = &myco__check_record_batch(L, 1)->batch;
-    luaL_checkinteger(L, 2);
     myco__check_row(L, 2, batch)->flags |= REC_DROPPED;
     return 0;
 }

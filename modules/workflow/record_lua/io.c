@@ -73,9 +73,9 @@ static void on_read(uv_fs_t *request)
 int myco__batch_read_from_fd(lua_State *L)
 {
     struct record_batch *shared_batch = myco__check_record_batch(L, 1);
-    int fd = (int)luaL_checkinteger(L, 2);
-    lua_Integer offset = luaL_optinteger(L, 3, -1), size = luaL_checkinteger(L, 4);
-    luaL_argcheck(L, size > 0 && size <= UINT32_MAX / 2, 4, "the size in bytes is out of range");
+    int fd = (int)myco__check_integer(L, 2, "fd", 0, INT_MAX);
+    lua_Integer offset = myco__opt_i64(L, 3, "offset", -1),
+                size = myco__check_integer(L, 4, "size", 1, INT32_MAX);
     myco__check_batch_has_no_rows(L, &shared_batch->batch);
     uint8_t *buffer = rec_batch_input_buffer(&shared_batch->batch, (uint32_t)size);
     if (!buffer)
@@ -101,9 +101,9 @@ int myco__batch_read_from_fd(lua_State *L)
 int myco__batch_read_from_page_cache(lua_State *L)
 {
     struct rec_batch *batch = &myco__check_record_batch(L, 1)->batch;
-    int fd = (int)luaL_checkinteger(L, 2);
-    lua_Integer offset = luaL_checkinteger(L, 3), size = luaL_checkinteger(L, 4);
-    luaL_argcheck(L, size > 0 && size <= UINT32_MAX / 2, 4, "the size in bytes is out of range");
+    int fd = (int)myco__check_integer(L, 2, "fd", 0, INT_MAX);
+    lua_Integer offset = myco__check_i64(L, 3, "offset"),
+                size = myco__check_integer(L, 4, "size", 1, INT32_MAX);
     myco__check_batch_has_no_rows(L, batch);
     uint8_t *buffer = rec_batch_input_buffer(batch, (uint32_t)size);
     if (!buffer) return 0;
@@ -121,7 +121,7 @@ int myco__batch_decompress(lua_State *L)
     struct myco_decompressor **decompressor = luaL_checkudata(L, 2, MYCO_LUA_DECOMPRESSOR);
     struct myco_slice compressed = myco__check_slice(L, 3);
     struct rec_batch *batch = &myco__check_record_batch(L, 1)->batch;
-    lua_Integer size_max = luaL_checkinteger(L, 4);
+    lua_Integer size_max = myco__check_i64(L, 4, "size_max");
     struct myco_err err = {0};
     if (!*decompressor || (*decompressor)->has_failed)
         return luaL_argerror(L, 2, "the decompressor is closed or has failed");
@@ -313,7 +313,7 @@ static void on_written(uv_fs_t *request)
 int myco__batch_write_fd(lua_State *L)
 {
     struct record_batch *batch = myco__check_record_batch(L, 1);
-    int fd = (int)luaL_checkinteger(L, 2);
+    int fd = (int)myco__check_integer(L, 2, "fd", 0, INT_MAX);
     luaL_checktype(L, 4, LUA_TFUNCTION);
     struct myco_buf *out = &batch->encode_buffer;
     myco_buf_clear(out);
@@ -340,7 +340,7 @@ int myco__batch_write_fd(lua_State *L)
 int myco__batch_write_blocking(lua_State *L)
 {
     struct record_batch *lua_batch = myco__check_record_batch(L, 1);
-    int fd = (int)luaL_checkinteger(L, 2);
+    int fd = (int)myco__check_integer(L, 2, "fd", 0, INT_MAX);
     struct myco_buf *out = &lua_batch->encode_buffer;
     lua_settop(L, 3);
     myco_buf_clear(out);

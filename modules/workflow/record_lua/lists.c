@@ -96,7 +96,7 @@ static void call_original(lua_State *L)
 
 static int next_element(lua_State *L)
 {
-    lua_Integer position = luaL_checkinteger(L, 2) + 1;
+    lua_Integer position = myco__check_i64(L, 2, "position") + 1;
     lua_pushinteger(L, position);
     return lua_geti(L, 1, position) != LUA_TNIL || position <= last_null(L, 1) ? 2 : 1;
 }
@@ -115,7 +115,7 @@ static int list_insert(lua_State *L)
     lua_Integer last = last_null(L, 1);
     bool has_position = lua_gettop(L) > 2, is_null = lua_isnil(L, -1);
     if (!last && !(is_null && has_position && lua_istable(L, 1))) return run_original(L);
-    lua_Integer position = has_position ? luaL_checkinteger(L, 2) : luaL_len(L, 1) + 1;
+    lua_Integer position = has_position ? myco__check_i64(L, 2, "position") : luaL_len(L, 1) + 1;
     call_original(L);
     myco__mark_nulls(L, 1, position <= last ? last + 1 : is_null ? position : last);
     return 0;
@@ -125,7 +125,7 @@ static int list_remove(lua_State *L)
 {
     lua_Integer last = last_null(L, 1);
     if (!last) return run_original(L);
-    lua_Integer position = luaL_optinteger(L, 2, luaL_len(L, 1));
+    lua_Integer position = myco__opt_i64(L, 2, "position", luaL_len(L, 1));
     call_original(L);
     myco__mark_nulls(L, 1, last - (position <= last));
     return 1;
@@ -136,8 +136,8 @@ static int list_move(lua_State *L)
     lua_Integer source_last = last_null(L, 1);
     if (!source_last) return run_original(L);
     int target = lua_isnoneornil(L, 5) ? 1 : 5;
-    lua_Integer last = last_null(L, target), first = luaL_checkinteger(L, 2);
-    lua_Integer end = luaL_checkinteger(L, 3), to = luaL_checkinteger(L, 4);
+    lua_Integer last = last_null(L, target), first = myco__check_i64(L, 2, "first");
+    lua_Integer end = myco__check_i64(L, 3, "last"), to = myco__check_i64(L, 4, "target");
     call_original(L);
     if (end > source_last) end = source_last;
     if (first <= end && to + (end - first) > last) last = to + (end - first);

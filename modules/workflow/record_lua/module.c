@@ -39,11 +39,8 @@ static int new_engine(lua_State *L)
     lua_Integer memory_max_bytes = 0, batch_ms = 0;
     if (!lua_isnoneornil(L, 1)) {
         luaL_checktype(L, 1, LUA_TTABLE);
-        memory_max_bytes = record_get_integer(L, 1, "memory", 0);
-        batch_ms = record_get_integer(L, 1, "batch_ms", 0);
-        luaL_argcheck(L, memory_max_bytes >= 0, 1, "the option `memory` must not be negative");
-        luaL_argcheck(L, batch_ms >= 0 && batch_ms <= INT32_MAX, 1,
-            "the option `batch_ms` must be from 0 to 2^31-1 milliseconds");
+        memory_max_bytes = myco__opt_integer_field(L, 1, "memory", 0, INT64_MAX, 0);
+        batch_ms = myco__opt_integer_field(L, 1, "batch_ms", 0, INT32_MAX, 0);
     }
     struct record_engine *engine = lua_newuserdatauv(L, sizeof *engine, 1);
     memset(engine, 0, sizeof *engine);
@@ -70,9 +67,7 @@ static int engine_gc(lua_State *L)
 static int engine_new_batch(lua_State *L)
 {
     myco__check_record_engine(L, 1);
-    lua_Integer extra_size = luaL_optinteger(L, 2, 0);
-    luaL_argcheck(L, extra_size >= 0 && extra_size <= UINT32_MAX / 2, 2,
-        "the additional size of a batch must be from 0 to 2 GiB");
+    lua_Integer extra_size = myco__opt_integer(L, 2, "extra_size", 0, INT32_MAX, 0);
     myco__push_batch(L, 1)->batch.size_max += (uint32_t)extra_size;
     return 1;
 }

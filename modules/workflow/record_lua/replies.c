@@ -4,6 +4,7 @@
 #include <math.h>
 #include <stdio.h>
 
+#include "platform/optional_result.h"
 #include "record/field_ref.h"
 #include "record/float.h"
 #include "record/json_string.h"
@@ -112,7 +113,9 @@ static int seek_member(
     return -1;
 }
 
-static bool merge_value(struct comparison *compare, struct rec_cell sent, struct rec_cell reply);
+/* Writes the reply, with the original text of its untouched parts. Returns true if all are. */
+MYCO_OPTIONAL_RESULT static bool merge_value(
+    struct comparison *compare, struct rec_cell sent, struct rec_cell reply);
 
 static bool merge_members(struct comparison *compare, struct rec_cell sent, struct rec_cell reply)
 {
@@ -136,7 +139,6 @@ static bool merge_members(struct comparison *compare, struct rec_cell sent, stru
     return is_same && !count;
 }
 
-/* Writes the reply, with the original text of its untouched parts. Returns true if all are. */
 static bool merge_value(struct comparison *compare, struct rec_cell sent, struct rec_cell reply)
 {
     size_t start = compare->out->size;

@@ -30,7 +30,8 @@ int myco__resp_to_lines(lua_State *L)
 {
     struct rec_batch *batch = &myco__check_record_batch(L, 1)->batch;
     struct myco_slice input = myco__check_slice(L, 2);
-    lua_Integer position = luaL_checkinteger(L, 3), count_max = luaL_checkinteger(L, 4), count = 0;
+    lua_Integer position = myco__check_i64(L, 3, "position"),
+                count_max = myco__check_i64(L, 4, "count"), count = 0;
     luaL_argcheck(L, position >= 1 && (uint64_t)position <= input.size + 1, 3,
         "the position is out of range");
     myco__check_batch_has_no_rows(L, batch);

@@ -128,8 +128,8 @@ static int steps_run(lua_State *L)
     struct rec_batch *batch = &myco__check_record_batch(L, 2)->batch;
     struct record_engine *engine = myco__record_engine_of(L, 1);
     myco__check_same_record_engine(L, 2);
-    lua_Integer first = luaL_optinteger(L, 3, 1);
-    lua_Integer last = luaL_optinteger(L, 4, (lua_Integer)steps->step_count);
+    lua_Integer first = myco__opt_i64(L, 3, "first", 1);
+    lua_Integer last = myco__opt_i64(L, 4, "last", (lua_Integer)steps->step_count);
     luaL_argcheck(L, first >= 1, 3,
         "the step number is out of range: it must be from 1 to the number of steps");
     luaL_argcheck(L, last <= (lua_Integer)steps->step_count, 4,

@@ -8,13 +8,9 @@
 int myco__syslog_frames_to_lines(lua_State *L)
 {
     struct myco_slice input = myco__check_slice(L, 1), zone = myco__check_slice(L, 5);
-    lua_Integer size_max = luaL_checkinteger(L, 2);
-    lua_Integer year = luaL_checkinteger(L, 3), month = luaL_checkinteger(L, 4);
-    luaL_argcheck(L, size_max > 0, 2, "the maximum size of a syslog message must be positive");
-    luaL_argcheck(
-        L, year > 0 && year < 9999, 3, "the year is out of range: it must be from 1 to 9998");
-    luaL_argcheck(
-        L, month >= 1 && month <= 12, 4, "the month is out of range: it must be from 1 to 12");
+    lua_Integer size_max = myco__check_integer(L, 2, "size_max", 1, INT64_MAX);
+    lua_Integer year = myco__check_integer(L, 3, "year", 1, 9998),
+                month = myco__check_integer(L, 4, "month", 1, 12);
     struct rec_syslog_framing framing = {
         myco_clamp_size((uint64_t)size_max), (int)year, (int)month, zone};
     struct myco_buf out = {0};

@@ -273,7 +273,7 @@ void myco__make_string_cell(lua_State *L, int value, struct rec_batch *batch, st
     uint8_t *dest = batch->data + batch->size;
     if ((uint64_t)batch->size + text_size + REC_PAD > batch->capacity) {
         dest = text_size < UINT32_MAX ? rec_batch_reserve(batch, (uint32_t)text_size) : NULL;
-        if (!dest) return (void)luaL_error(L, "out of memory while storing a string");
+        if (!dest) return (void)luaL_error(L, "out of memory while storing a string"); /* Raises. */
     }
     memcpy(dest, text, text_size);
     dest[text_size] = '"';
@@ -350,7 +350,8 @@ void myco__add_row(lua_State *L, int index, struct record_engine *engine, struct
         lua_rawget(L, index);
         value = myco__cell_from_lua_value(L, keys + 2, lua_type(L, keys + 2), engine, batch);
         if (!(cell = rec_ensure_by_name(batch, row, name)))
-            return (void)luaL_error(L, "cannot store a record: out of memory, or too many fields");
+            return (void)luaL_error(
+                L, "cannot store a record: out of memory, or too many fields"); /* Raises. */
         rec_cell_assign(cell, value);
         lua_settop(L, keys);
     }

@@ -121,8 +121,7 @@ static int start_job(lua_State *L, struct file_job *job, uv_work_cb run)
 
 static struct rec_row *check_row(lua_State *L, struct rec_batch *batch)
 {
-    lua_Integer row = luaL_checkinteger(L, 2);
-    luaL_argcheck(L, row >= 1 && row <= batch->row_count, 2, "the row number is out of range");
+    lua_Integer row = myco__check_integer(L, 2, "row", 1, batch->row_count);
     return &batch->rows[row - 1];
 }
 
@@ -144,9 +143,8 @@ static const struct rec_cell *find_text(
 static int start_read(lua_State *L)
 {
     struct rec_batch *batch = &myco__check_record_batch(L, 1)->batch;
-    int fd = (int)luaL_checkinteger(L, 4);
-    lua_Integer size = luaL_checkinteger(L, 5);
-    luaL_argcheck(L, size >= 0 && size <= INT32_MAX, 5, "the size in bytes is out of range");
+    int fd = (int)myco__check_integer(L, 4, "fd", 0, INT_MAX);
+    lua_Integer size = myco__check_integer(L, 5, "size", 0, INT32_MAX);
     struct rec_cell *cell = rec_ensure_by_name(batch, check_row(L, batch), myco__check_slice(L, 3));
     uint8_t *bytes = cell ? rec_batch_reserve(batch, (uint32_t)size) : NULL;
     if (!bytes) return myco__push_failure(L, MYCO_ENOMEM, "the file does not fit in memory");
@@ -177,8 +175,7 @@ static int start_write(lua_State *L)
 static int next_file(lua_State *L)
 {
     struct rec_batch *batch = &myco__check_record_batch(L, 1)->batch;
-    lua_Integer index = luaL_checkinteger(L, 2);
-    luaL_argcheck(L, index >= 0, 2, "the row number is out of range");
+    lua_Integer index = myco__check_integer(L, 2, "row", 0, INT64_MAX);
     while (index < batch->row_count && batch->rows[index].flags) index++;
     if (index >= batch->row_count) return 0;
     bool has_content = find_text(L, batch, &batch->rows[index], 4, false);

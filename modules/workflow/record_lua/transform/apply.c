@@ -53,8 +53,10 @@ static void write_field(lua_State *L, struct record_view *view, struct rec_batch
     struct rec_cell value = myco__view_make_cell(L, view, field, index, type);
     struct rec_cell *cell = field >= 0 ? &batch->cells[row->first_cell + (uint32_t)field]
                                        : rec_lookup_add_cell_to_row(lookup, batch, row);
-    if (!cell) return (void)luaL_error(L, "cannot add a field: out of memory, or too many fields");
-    rec_cell_assign(cell, value);
+    if (cell)
+        rec_cell_assign(cell, value);
+    else
+        luaL_error(L, "cannot add a field: out of memory, or too many fields");
 }
 
 static void call_with_field_values(lua_State *L, struct record_view *view, struct rec_batch *batch,

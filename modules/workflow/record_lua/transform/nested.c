@@ -4,6 +4,7 @@
 
 #include <lauxlib.h>
 
+#include "platform/optional_result.h"
 #include "record/field_ref.h"
 #include "record/json.h"
 #include "record/nested_json.h"
@@ -22,7 +23,9 @@ struct merge {
 
 static const struct rec_cell absent = {.type = REC_ABSENT};
 
-static bool merge_value(struct merge *merge, int value, const struct rec_cell *previous);
+/* Writes a value that takes the place of `previous`. Returns true if it is the same value. */
+MYCO_OPTIONAL_RESULT static bool merge_value(
+    struct merge *merge, int value, const struct rec_cell *previous);
 
 static void put_comma(struct merge *merge, size_t begin)
 {
@@ -124,7 +127,6 @@ static bool merge_table(struct merge *merge, int table, const struct rec_cell *o
     return true;
 }
 
-/* Writes a value that takes the place of `previous`. Returns true if it is the same value. */
 static bool merge_value(struct merge *merge, int value, const struct rec_cell *previous)
 {
     lua_State *L = merge->L;

@@ -42,7 +42,7 @@ void myco__origins_add(
     if (entries->size + sizeof origin > entries->capacity) {
         entries->failed = false;
         if (!myco_buf_reserve(entries, sizeof origin))
-            return (void)luaL_error(L, "out of memory while reading a field");
+            return (void)luaL_error(L, "out of memory while reading a field"); /* Raises. */
     }
     ((struct origin *)entries->data)[origins->count++] = origin;
 }
@@ -95,8 +95,9 @@ struct rec_cell myco__origins_find(lua_State *L, struct myco__origins *origins,
     return found;
 }
 
-int myco__raise_ambiguous_number(lua_State *L)
+_Noreturn void myco__raise_ambiguous_number(lua_State *L)
 {
-    return luaL_error(L, "cannot move a number without changing it, because it differs from "
-                         "another one only in digits that Lua rounds: cast such numbers to text");
+    luaL_error(L, "cannot move a number without changing it, because it differs from "
+                  "another one only in digits that Lua rounds: cast such numbers to text");
+    abort(); /* luaL_error() does not return, but is not declared so. */
 }

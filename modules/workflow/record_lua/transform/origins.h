@@ -29,4 +29,4 @@ void myco__origins_add(
  * *is_ambiguous if the value is a float to which different numbers were rounded. */
 struct rec_cell myco__origins_find(lua_State *L, struct myco__origins *origins,
     const struct rec_batch *batch, int index, bool *is_ambiguous);
-int myco__raise_ambiguous_number(lua_State *L);
+_Noreturn void myco__raise_ambiguous_number(lua_State *L);

@@ -164,7 +164,7 @@ static int record_view_get(lua_State *L)
 static int call_method(lua_State *L)
 {
     struct record_view *view = lua_touserdata(L, lua_upvalueindex(1));
-    unsigned kind = (unsigned)lua_tointeger(L, lua_upvalueindex(2));
+    unsigned kind = myco__check_u32(L, lua_upvalueindex(2), "kind");
     if (lua_touserdata(L, 1) != view)
         return luaL_error(L, "call record methods with a colon, as in record:mask(\"email\")");
     check_view(L);

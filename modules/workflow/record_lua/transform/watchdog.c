@@ -51,7 +51,8 @@ static void *run_watchdog(void *unused)
     for (unsigned idle_checks = 0; watch.count; idle_checks++) {
         if (check_all_deadlines()) idle_checks = 0;
         if (idle_checks < IDLE_CHECKS_MAX) {
-            myco_cond_wait_until(&watch.wake, &watch.lock,
+            /* The deadlines are checked after a timeout and after a signal alike. */
+            (void)myco_cond_wait_until(&watch.wake, &watch.lock,
                 myco_os_monotonic_ns() + CHECK_INTERVAL_MS * UINT64_C(1000000));
             continue;
         }

@@ -37,7 +37,7 @@ local function wake_waiter(self)
 end
 
 local function on_datagram(self, data, sender)
-  if not data or not sender then return end
+  if not data or not sender then return end -- An error on an unconnected socket is transient, and takes no datagram.
   local new_count = #self.datagrams + 1
   self.datagrams[new_count], self.senders[new_count], self.size = data, sender.ip, self.size + #data
   self.has_received = true

@@ -235,15 +235,15 @@ if(MYCO_PROGRAMS)
   myco_program(mycorrizal ${cli})
 endif()
 
-# Specs use this program as the old version in a rolling upgrade. It has the same objects as `mycorrizal`, except that
-# feature_previous.c replaces feature_own.c, so it announces other features.
+# Specs use this program to imitate a much older or a future release. It has the same objects as `mycorrizal`, except that
+# chosen_features.c replaces feature_own.c, so it announces other features.
 if(MYCO_TESTS)
-  add_executable(mycorrizal-previous ${cli} runtime/test/cli/feature_previous.c
+  add_executable(mycorrizal-features ${cli} runtime/test/cli/chosen_features.c
     "$<FILTER:${objects},EXCLUDE,/feature_own\\.c>")
-  target_include_directories(mycorrizal-previous PRIVATE
+  target_include_directories(mycorrizal-features PRIVATE
     $<TARGET_PROPERTY:myco_node,INTERFACE_INCLUDE_DIRECTORIES>)
-  target_link_libraries(mycorrizal-previous PRIVATE myco_warnings ${libraries})
-  set_target_properties(mycorrizal-previous PROPERTIES ENABLE_EXPORTS ON
+  target_link_libraries(mycorrizal-features PRIVATE myco_warnings ${libraries})
+  set_target_properties(mycorrizal-features PROPERTIES ENABLE_EXPORTS ON
     RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin)
   # Writes that were acknowledged at the level `object` must survive the loss of all nodes at any moment.
   add_test(NAME sim_object COMMAND mycorrizal sim --object --seeds 8 --seconds 9 --quiet --no-lua)

@@ -121,7 +121,7 @@ local function plan(tests)
   for _, test in ipairs(tests) do
     local kind, name = test:match "^(%w+)/(.+)$"
     if kind == "spec" then
-      specs[1], targets[#targets + 1] = (specs[1] or "") .. " " .. test, "installed mycorrizal-previous"
+      specs[1], targets[#targets + 1] = (specs[1] or "") .. " " .. test, "installed mycorrizal-features"
     else
       names[#names + 1] = test
       targets[#targets + 1] = (kind == "c" and "test_" or "fuzz_") .. name

@@ -1,9 +1,10 @@
-/* Simulates a rolling upgrade. With every third seed, all nodes begin without cluster features, and
- * each restart may upgrade one. The rest are upgraded after the faults. No node may halt on input
- * that it does not understand (run.c), and no feature may be active while a member lacks it.
+/* Simulates a rolling upgrade. With every third seed, all nodes begin with the features of the
+ * previous release, and each restart may upgrade one. The rest are upgraded after the faults. No
+ * node may halt on input that it does not understand (run.c), no feature may be active while a
+ * member lacks it, and the newer ones must be held.
  *
- * In --swarm runs, the older nodes usually have features, so the newer ones are held. If the hold is
- * manual, a restart may also roll a node back, and all nodes are rolled back before it ends. */
+ * Some --swarm runs begin with an older release instead. If the hold is manual, a restart may also
+ * roll a node back, and all nodes are rolled back before it ends. */
 #include "base/hash.h"
 #include "consensus/state/feature_hold.h"
 #include "sim/world.h"
@@ -17,7 +18,6 @@
 #define NEWEST_FEATURE        254
 #define FIRST_UNKNOWN_FEATURE 200
 
-/* These runs upgrade from nodes that have exactly the features of release 0.3.0. */
 static bool is_hold_manual(const struct sim_world *world)
 {
     return sim_has_feature(world, SIM_UPGRADE) && world->options.is_swarm &&
@@ -33,23 +33,35 @@ void sim_upgrade_init(struct sim_world *world)
     world->may_roll_back = is_hold_manual(world);
 }
 
-/* Returns the features that a node lacks. An old node lacks all, except in most --swarm runs. There
- * it lacks the last features of release 0.3.0 and all later ones, or just the later ones, or only
- * NEWEST_FEATURE. */
+/* Returns the lowest feature from which on an old node lacks all. */
+static unsigned first_new_feature(const struct sim_options *options)
+{
+    if (!options->is_swarm) return MYCO_RELEASE_PREVIOUS + 1;
+    switch (options->seed % 16) {
+    case 12: return 0; /* The first builds had no features. */
+    case 1:
+    case 3:
+    case 7:
+    case 9:
+    case 11: return MYCO_RELEASE_0_3 + 1;
+    case 6:
+    case 14: return NEWEST_FEATURE;
+    default: return MYCO_RELEASE_PREVIOUS + 1;
+    }
+}
+
+/* Returns the features that a node lacks. */
 static struct myco_features hidden_features(const struct sim_node *node)
 {
     const struct sim_options *options = &node->world->options;
     struct myco_features hidden = {0};
     if (!node->is_old_version && !node->is_downgraded) return hidden;
-    if (node->is_downgraded || (options->is_swarm && options->seed % 8 == 6)) {
-        hidden.words[NEWEST_FEATURE / 64] = UINT64_C(1) << NEWEST_FEATURE % 64;
-        return hidden;
-    }
-    bool lacks_all = !options->is_swarm || options->seed % 4 == 0;
-    for (unsigned i = lacks_all ? 0 : MYCO_FEATURE_MORE_FEATURES; i < MYCO_FEATURES_CAPACITY; i++)
-        myco_features_add(&hidden, i);
-    if (options->seed % 4 == 3) return hidden;
-    myco_features_add(&hidden, MYCO_FEATURE_LARGE_DATA);
+    unsigned first = node->is_downgraded ? NEWEST_FEATURE : first_new_feature(options);
+    /* myco_features_add() would also hide MORE_FEATURES. */
+    for (unsigned i = first; i < MYCO_FEATURES_CAPACITY; i++)
+        hidden.words[i / 64] |= UINT64_C(1) << i % 64;
+    if (node->is_downgraded || !options->is_swarm || options->seed % 8 != 1) return hidden;
+    myco_features_add(&hidden, MYCO_FEATURE_LARGE_DATA); /* Release 0.2.0 lacks these too. */
     myco_features_add(&hidden, MYCO_FEATURE_DIRECT_ACCESS);
     myco_features_add(&hidden, MYCO_FEATURE_OUTBOX);
     myco_features_add(&hidden, MYCO_FEATURE_LIVENESS);
@@ -85,7 +97,7 @@ bool sim_node_lacks_feature(const struct sim_node *node, enum myco_feature featu
 static void install_new_version(struct sim_node *node)
 {
     struct sim_world *world = node->world;
-    bool is_held = sim_node_lacks_feature(node, MYCO_FEATURE_MORE_FEATURES) &&
+    bool is_held = sim_node_lacks_feature(node, (enum myco_feature)OLDER_FEATURE) &&
                    !sim_node_lacks_feature(node, MYCO_FEATURE_FEATURES);
     /* The leader's clock may be fast. */
     if (is_held) world->hold_end_ms = myco_sim_now_ms(world->sim) + HOLD_MS * 9 / 10;
@@ -193,6 +205,13 @@ void sim_upgrade_try_downgrade(struct sim_world *world)
     sim_await_recovery(world, sim_clients_poll_reads, "a shard does not serve after a downgrade");
 }
 
+static bool has_new_feature(const struct sim_world *world, const struct myco_state *state)
+{
+    struct myco_features of_old_nodes =
+        myco_features_of_release((enum myco_release)(first_new_feature(&world->options) - 1));
+    return !myco_features_has_all(of_old_nodes, state->features_active);
+}
+
 void sim_upgrade_check(struct sim_world *world)
 {
     for (unsigned i = 0; i < world->options.nodes; i++) {
@@ -201,8 +220,7 @@ void sim_upgrade_check(struct sim_world *world)
         const struct myco_state *state = node->core->state;
         if (!myco_features_has_all(state->features_supported, state->features_active))
             sim_fail(world, "node %u goes on with a feature that it lacks", i);
-        if (myco_state_feature(state, MYCO_FEATURE_MORE_FEATURES) &&
-            myco_sim_now_ms(world->sim) < world->hold_end_ms)
+        if (myco_sim_now_ms(world->sim) < world->hold_end_ms && has_new_feature(world, state))
             sim_fail(world, "on node %u a new feature is active before the hold has ended", i);
         MYCO_MAP_EACH (struct myco_member_record, member, &state->members)
             if (!member->has_left &&

@@ -29,9 +29,11 @@ const char *myco_feature_doc(unsigned bit)
     return bit < KNOWN_COUNT ? features_by_bit[bit].doc : NULL;
 }
 
-struct myco_features myco_features_of_previous_release(void)
+struct myco_features myco_features_of_release(enum myco_release release)
 {
-    return (struct myco_features){{(UINT64_C(1) << MYCO_FEATURE_MORE_FEATURES) - 1}};
+    struct myco_features features = {0};
+    for (unsigned bit = 0; bit <= release; bit++) myco_features_add(&features, bit);
+    return features;
 }
 
 const char *myco_features_text(struct myco_features features, char *out, size_t size)

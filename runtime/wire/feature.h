@@ -157,8 +157,16 @@ enum myco_feature {
 
 /* Returns the features that this build supports. */
 struct myco_features myco_features_supported(void);
-/* Returns those of release 0.3.0, to which an upgraded cluster can return until its hold ends. */
-struct myco_features myco_features_of_previous_release(void);
+
+/* The releases to which an upgraded cluster can return until its hold ends. Each value is the
+ * release's last feature. */
+enum myco_release {
+    MYCO_RELEASE_0_3 = MYCO_FEATURE_MORE_FEATURES - 1,
+    MYCO_RELEASE_0_4 = MYCO_FEATURE_JOB_LIMITS,
+    MYCO_RELEASE_PREVIOUS = MYCO_RELEASE_0_4
+};
+/* Returns every feature up to the release's last one, including the reserved numbers. */
+struct myco_features myco_features_of_release(enum myco_release release);
 
 /* These return a static string, or NULL for a bit that this release does not know. */
 const char *myco_feature_name(unsigned bit);

@@ -1,5 +1,5 @@
 /* The features of this build. This is a separate file, so that the test program
- * `mycorrizal-previous` can replace it. */
+ * `mycorrizal-features` can replace it. */
 #include "wire/feature.h"
 
 struct myco_features myco_features_supported(void)

@@ -3,8 +3,8 @@
 local Client <const> = require "spec.nats.requests"
 local clusters <const> = require "spec.support.cluster"
 local helper <const> = require "spec.support.helper"
+local releases <const> = require "spec.support.releases"
 
-local PREVIOUS <const> = os.getenv "SPEC_PREVIOUS" or helper.build .. "/bin/mycorrizal-previous"
 local ID <const> = ("i"):rep(3000)
 local CONSUMERS <const> = { ("n"):rep(64), ("n"):rep(255), "n" .. ("é"):rep(127) }
 local STREAMS <const> = { log = "log.", KV_keys = "$KV.keys.", OBJ_files = "$O.files.M." }
@@ -232,7 +232,7 @@ describe("NATS clients", function()
   end)
 
   it("cannot use long subjects while a member runs an older version", function()
-    cluster:start(cluster.names, { program = PREVIOUS })
+    cluster:start(cluster.names, releases.with_features { below = 0 })
     cluster:stop "a"
     spawn(1)
     clients[1] = connect(ports[1])

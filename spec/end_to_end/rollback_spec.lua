@@ -1,14 +1,12 @@
 -- Upgrades a cluster from the real previous release and rolls it back, while a client uses keys, transactions, streams,
 -- consumer groups and jobs. It would catch any stored format that does not wait for the end of the hold.
---
--- scripts/previous-release builds that release, unless SPEC_RELEASE_0_3 names its program.
 
 local cluster_module <const> = require "spec.support.cluster"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
+local releases <const> = require "spec.support.releases"
 local task <const> = require "mycorrizal.task"
 
-local CURRENT <const> = helper.build .. "/bin/mycorrizal"
 local ROUNDS_PER_CALL <const> = 10
 
 local CREATE <const> = [[
@@ -78,17 +76,9 @@ found.message_count = #found.messages
 return found
 ]]
 
-local function previous_program()
-  local given <const> = os.getenv "SPEC_RELEASE_0_3"
-  if given then return given end
-  local process <const> = helper.spawn { "scripts/previous-release" }
-  assert(process:wait_end() == 0, process.err)
-  return (process.out:match "[^\n]+")
-end
-
 for _, names in ipairs { { "a" }, { "a", "b", "c" } } do
   describe(("an upgrade of %d nodes"):format(#names), function()
-    local previous, cluster, acknowledged, writer, call_count, next_number, is_writing
+    local cluster, acknowledged, writer, call_count, next_number, is_writing
 
     local function evaluate(name, code)
       local ended <const> = cluster:pulse(name, "-e", code, "--json")
@@ -123,10 +113,10 @@ for _, names in ipairs { { "a" }, { "a", "b", "c" } } do
       writer:join()
     end
 
-    local function restart_each(program, signal)
+    local function restart_each(release, signal)
       for _, name in ipairs(names) do
         cluster:stop(name, signal)
-        cluster:start({ name }, { program = program })
+        cluster:start({ name }, release)
         await_load(3)
       end
     end
@@ -156,21 +146,21 @@ for _, names in ipairs { { "a" }, { "a", "b", "c" } } do
       end)
     end
 
-    local function is_active(name)
+    local function is_new_feature_active()
       for _, feature in ipairs(assert(cluster:ask("a", "features"))) do
-        if feature.feature == name then return feature.active end
+        if feature.bit == releases.NEW_FEATURE then return feature.active end
       end
     end
 
-    -- Stops all nodes, deletes their directories, and starts `program` from the object store.
-    local function restore_with(program)
+    -- Stops all nodes, deletes their directories, and starts `release` from the object store.
+    local function restore_with(release)
       assert.equal(0, cluster:pulse("a", "backup", "now").status)
       for _, name in ipairs(names) do cluster.nodes[name].process:kill "sigterm" end
       for _, name in ipairs(names) do
         assert(cluster:wait_end(name) == 0, cluster:log(name))
         helper.remove(cluster.nodes[name].data)
       end
-      cluster:start(names, { program = program })
+      cluster:start(names, release)
     end
 
     -- Writes enough entries to the Raft log that each node takes a snapshot.
@@ -178,18 +168,18 @@ for _, names in ipairs { { "a" }, { "a", "b", "c" } } do
       assert(evaluate("a", "for _ = 1, 1100 do assert(nodosum:sync()) end return true"))
     end
 
-    setup(function() previous = previous_program() end)
+    setup(releases.previous)
 
     before_each(function()
       acknowledged = { keys = {}, transactions = {}, messages = {}, acks = {}, jobs = {} }
       call_count, next_number = 0, 0
       cluster = cluster_module.new(names, { expect = #names })
       cluster.options.args = { "--store", ("file:%s/store"):format(cluster.folder), "--lease", "1s" }
-      cluster:start(names, { program = previous })
+      cluster:start(names, releases.previous())
       assert.equal(0, cluster:pulse("a", "-e", CREATE).status)
       start_load()
       await_load(3)
-      restart_each(CURRENT)
+      restart_each(releases.upgraded())
     end)
 
     after_each(function()
@@ -199,38 +189,38 @@ for _, names in ipairs { { "a" }, { "a", "b", "c" } } do
 
     it("is rolled back with the data directories, and can be repeated", function()
       force_raft_snapshot()
-      assert.is_false(is_active "more_features")
-      restart_each(previous)
-      restart_each(CURRENT)
-      restart_each(previous, "sigkill")
+      assert.is_false(is_new_feature_active())
+      restart_each(releases.previous())
+      restart_each {} -- This build as it is shipped.
+      restart_each(releases.previous(), "sigkill")
       stop_load()
       verify_writes()
-      assert.equal("0.3.0", cluster:ask("a", "status").version)
+      assert.equal(releases.PREVIOUS, cluster:ask("a", "status").version)
       assert.equal(0, cluster:pulse("a", "user", "list").status)
     end)
 
     it("leaves a backup that the previous release restores", function()
       await_load(10)
       stop_load()
-      restore_with(previous)
+      restore_with(releases.previous())
       verify_writes()
     end)
 
     it("is reported, held across a restore, and completed on request", function()
       stop_load()
-      restore_with(CURRENT)
-      assert.is_false(is_active "more_features")
+      restore_with(releases.upgraded())
+      assert.is_false(is_new_feature_active())
       local report <const> = helper.wait_until("a healthy cluster", 30, function()
         local ended <const> = cluster:pulse("a", "doctor")
         return ended.status == 0 and ended.out, ended.out
       end)
-      assert.matches("note +the features more_features, receipts.* are held for about 24h.*features activate", report)
+      assert.matches("note +the features .* are held for about 24h.*features activate", report)
       assert(evaluate("a", -- The previous release accepts this call.
         'return assert(mycel:septum "orders":get_many({ "key:1" }, { fence = { name = "x", epoch = 1 } }))'))
 
       assert.equal("all features are active\n", cluster:pulse(names[#names], "features", "activate").out)
-      restore_with(CURRENT)
-      assert.is_true(is_active "receipts")
+      restore_with(releases.upgraded())
+      assert.is_true(is_new_feature_active())
       assert.not_matches("held", cluster:pulse("a", "doctor").out)
       verify_writes()
     end)

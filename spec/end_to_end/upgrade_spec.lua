@@ -1,103 +1,125 @@
--- A rolling upgrade: three nodes of the version before, stopped and started anew with this one, one after the other,
--- while a client writes. It would catch a command or a message that the older version does not understand, a feature
--- that becomes active too early, and a node of the older version that joins afterwards without being told why it can't.
---
--- `mycorrizal-previous` is this build with all features masked; SPEC_PREVIOUS names another program, such as one
--- that was built from an older commit. SPEC_RELEASE_0_3 names the program of that release, which the last tests
--- otherwise imitate.
+-- Upgrades three nodes one at a time, while a client writes. It would catch a command or a message that the older
+-- release does not understand, a feature that becomes active too early, and an older node that is rejected afterwards
+-- without a reason. rollback_spec.lua tests the hold.
 
 local cluster_module <const> = require "spec.support.cluster"
 local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
+local releases <const> = require "spec.support.releases"
 local task <const> = require "mycorrizal.task"
-local uv <const> = require "luv"
 
-local PREVIOUS <const> = os.getenv("SPEC_PREVIOUS") or helper.build .. "/bin/mycorrizal-previous"
 local NO_HOLD <const> = { "--feature-hold", "0s" }
 
-describe("a rolling upgrade", function()
-  local cluster, written, writer
+local cluster, written, writer
 
-  -- Writes on and on by whichever node is there; what was acknowledged is kept in `written`.
-  local function write_on()
-    local at = 0
-    while true do
-      at = at + 1
-      local key = "k" .. at
-      for _, name in ipairs({ "a", "b", "c" }) do
-        if not cluster.nodes[name].away and cluster:pulse(name, "put", "orders", key, "v" .. at).status == 0 then
-          written[key] = "v" .. at
-          break
-        end
+local function feature(name, bit)
+  for _, row in ipairs(cluster:ask(name, "features") or {}) do
+    if row.bit == bit then return row end
+  end
+  return {}
+end
+
+-- Writes through any running node, and records the acknowledged writes in `written`.
+local function write_continuously()
+  for n = 1, math.huge do
+    for _, name in ipairs({ "a", "b", "c" }) do
+      if not cluster.nodes[name].away and cluster:pulse(name, "put", "orders", "k" .. n, "v" .. n).status == 0 then
+        written["k" .. n] = "v" .. n
+        break
       end
     end
   end
+end
 
-  local function active(name)
-    for _, feature in ipairs(cluster:ask(name, "features") or {}) do
-      if feature.feature == "features" then return feature.active, feature.lacking end
-    end
-  end
+local function start_with_writer(release)
+  written = {}
+  cluster:start({ "a", "b", "c" }, release)
+  assert.equal(0, cluster:pulse("a", "septum", "create", "orders", "--replicas", "1", "--kind", "durable").status)
+  writer = task.start(write_continuously)
+end
 
-  before_each(function()
-    written = {}
-    cluster = cluster_module.new({ "a", "b", "c", "d" }, { expect = 3 })
-    cluster:start({ "a", "b", "c" }, { program = PREVIOUS })
-    assert.equal(0, cluster:pulse("a", "septum", "create", "orders", "--replicas", "1", "--kind", "durable").status)
-    writer = task.start(write_on)
-  end)
+local function upgrade(name)
+  cluster.nodes[name].away = true
+  cluster:stop(name)
+  cluster:start({ name }, releases.upgraded(NO_HOLD))
+  cluster.nodes[name].away = nil
+end
 
-  after_each(function()
-    writer:cancel()
-    cluster:close()
-  end)
+local function is_upgraded(name) return feature(name, releases.NEW_FEATURE).active end
 
-  local function upgrade(name)
-    cluster.nodes[name].away = true
-    cluster:stop(name)
-    cluster:start({ name }, { args = NO_HOLD })
-    cluster.nodes[name].away = nil
-  end
+local function verify_writes()
+  helper.wait_until("more writes", 30, function() return written.k20 end)
+  writer:cancel()
+  local found <const> = {}
+  for key, value in cluster:pulse("b", "scan", "orders").out:gmatch "(%S+)%s+(%S+)\n" do found[key] = value end
+  for key, value in pairs(written) do assert.equal(value, found[key]) end
+end
 
-  it("loses no write, and switches features on after the last node", function()
-    upgrade("a")
-    local is_active, lacking = active("a")
-    assert.is_false(is_active)
+before_each(function() cluster, writer = cluster_module.new({ "a", "b", "c", "d" }, { expect = 3 }), nil end)
+
+after_each(function()
+  if writer then writer:cancel() end
+  cluster:close()
+end)
+
+describe("a rolling upgrade from the previous release", function()
+  setup(releases.previous)
+
+  it("loses no write, activates new features after the last node, and then rejects that release", function()
+    start_with_writer(releases.previous())
+    upgrade "a"
+    local lacking <const> = feature("a", releases.NEW_FEATURE).lacking
     table.sort(lacking)
     assert.same({ "b", "c" }, lacking)
-    upgrade("b")
-    assert.is_false((active("a")))
-    assert.equal(0, cluster:pulse("b", "scan", "orders", "k").status)
-    assert.matches("older version", cluster:pulse("b", "scan", "orders", "--sorted").err)
-    upgrade("c")
-    helper.wait_until("the feature to be active", 30, function() return active("a") and active("c") end)
+    upgrade "b"
+    assert.is_false(is_upgraded "a")
+    upgrade "c"
+    helper.wait_until("the new feature", 30, function() return is_upgraded "a" and is_upgraded "c" end)
+    verify_writes()
 
-    helper.wait_until("some more writes", 30, function() return written.k20 end)
-    writer:cancel()
-    local count, found = 0, {}
-    for line in cluster:pulse("b", "scan", "orders").out:gmatch("[^\n]+") do
-      local key, value = line:match("^(%S+)%s+(.+)$")
-      found[key] = value
-    end
-    for key, value in pairs(written) do
-      count = count + 1
-      assert.equal(value, found[key])
-    end
-    assert.is_true(count >= 20)
-
-    -- the older version can't join any more, and is told what to do
-    cluster:spawn("d", { program = PREVIOUS })
-    if os.getenv("SPEC_PREVIOUS") then -- it may be too old to be told anything: the cluster says it
-      helper.wait_until("the refusal", 30, function()
-        return (cluster:log("a") .. cluster:log("b") .. cluster:log("c")):find("rejected a .-command for")
-      end)
-    else
-      assert.not_equal(0, cluster:wait_end("d"))
-      assert.is_truthy(cluster:log("d"):find("start it with the cluster's version", 1, true))
-    end
+    cluster:spawn("d", releases.previous())
+    assert.not_equal(0, cluster:wait_end "d")
+    assert.matches("start it with the cluster's version", cluster:log "d", 1, true)
   end)
 
-  it("lets write-behind begin after the last node, and tell all that comes then", function()
+  it("ends without a dead node of that release, once an operator has removed it", function()
+    start_with_writer(releases.previous())
+    cluster.nodes.c.away = true
+    cluster:stop("c", "sigkill")
+    upgrade "a"
+    upgrade "b"
+    assert.is_false(is_upgraded "a")
+    helper.wait_until("the removal of c", 20, function() return cluster:pulse("a", "remove", "c").status == 0 end)
+    helper.wait_until("the new feature", 20, function() return is_upgraded "a" and is_upgraded "b" end)
+    verify_writes()
+  end)
+
+  it("leaves a directory on which that release does not start", function()
+    cluster.options.expect = 1
+    cluster:start({ "a" }, releases.upgraded())
+    helper.wait_until("the new feature", 30, function() return is_upgraded "a" end)
+    cluster:stop "a"
+    cluster:spawn("a", releases.previous())
+    assert.not_equal(0, cluster:wait_end "a")
+    assert.matches(releases.PREVIOUS == "0.3.0" and "from a newer version" or "is too old", cluster:log "a")
+  end)
+end)
+
+describe("a rolling upgrade from a build without features", function()
+  before_each(function() start_with_writer(releases.with_features { below = 0 }) end)
+
+  it("refuses calls that need a feature until the last node is upgraded", function()
+    upgrade "a"
+    upgrade "b"
+    assert.equal(0, cluster:pulse("b", "scan", "orders", "k").status)
+    assert.matches("older version", cluster:pulse("b", "scan", "orders", "--sorted").err)
+    upgrade "c"
+    helper.wait_until("the new feature", 30, function() return is_upgraded "b" end)
+    assert.equal(0, cluster:pulse("b", "scan", "orders", "--sorted").status)
+    verify_writes()
+  end)
+
+  it("starts write-behind after the last node, and passes it every later write", function()
     local told_path = cluster.folder .. "/told"
     local function begin(name) -- each node is ready to do it: one of them does
       assert.equal(0, cluster:pulse(name, "-e", ([[
@@ -133,12 +155,12 @@ describe("a rolling upgrade", function()
     end)
   end)
 
-  it("goes on without a dead node of the older version, once an operator removed it", function()
+  it("lets only the leader remove a dead node", function()
     cluster.nodes.c.away = true
     cluster:stop("c", "sigkill")
     upgrade("a")
     upgrade("b")
-    assert.is_false(active("a"))
+    assert.is_false(is_upgraded "a")
     local removed
     helper.wait_until("c is removed", 20, function()
       local leader = cluster:ask("a", "status").leader
@@ -148,38 +170,21 @@ describe("a rolling upgrade", function()
       removed = cluster:pulse(leader, "remove", "c")
       return removed.status == 0
     end)
-    helper.wait_until("features", 20, function() return active("a") and active("b") end)
+    helper.wait_until("features", 20, function() return is_upgraded "a" and is_upgraded "b" end)
   end)
 end)
 
 describe("a rolling upgrade to features above 63", function()
-  local cluster
-
-  -- Returns the options for a node that has features 0 to 62, and these.
-  local function with_features(numbers)
-    local environment <const> = { "SPEC_FEATURES=" .. numbers }
-    for name, value in pairs(uv.os_environ()) do environment[#environment + 1] = name .. "=" .. value end
-    return { program = helper.build .. "/bin/mycorrizal-previous", environment = environment, args = NO_HOLD }
-  end
+  -- Returns the options for a node that has the features of release 0.3.0, and these.
+  local function with_features(numbers) return releases.with_features({ below = 63, added = numbers }, NO_HOLD) end
 
   local function restart(name, options)
     cluster:stop(name)
     cluster:start({ name }, options)
   end
 
-  local function feature(name, bit)
-    for _, row in ipairs(cluster:ask(name, "features") or {}) do
-      if row.bit == bit then return row end
-    end
-    return {}
-  end
-
-  before_each(function() cluster = cluster_module.new({ "a", "b", "c", "d" }, { expect = 3 }) end)
-  after_each(function() cluster:close() end)
-
   it("activates those that all members have, and then rejects a node without them", function()
-    local oldest <const> = os.getenv "SPEC_RELEASE_0_3"
-    cluster:start({ "a", "b", "c" }, oldest and { program = oldest } or with_features "")
+    cluster:start({ "a", "b", "c" }, with_features "")
     assert.equal(0, cluster:pulse("a", "septum", "create", "orders", "--kind", "durable").status)
     assert.equal(0, cluster:pulse("a", "put", "orders", "first", "1").status)
     restart("a", with_features "200 254")
@@ -231,17 +236,5 @@ describe("a rolling upgrade to features above 63", function()
     cluster:spawn("a", { args = { "--feature-hold", "soon" } })
     assert.not_equal(0, cluster:wait_end("a"))
     assert.matches("invalid feature_hold 'soon'", cluster:log("a"))
-  end)
-
-  it("stops release 0.3.0 on a directory in which they are active", function()
-    local oldest <const> = os.getenv "SPEC_RELEASE_0_3"
-    cluster:start({ "a" }, { expect = 1 })
-    helper.wait_until("feature 63", 30, function() return feature("a", 63).active end)
-    cluster:stop("a")
-    local options <const> = oldest and { program = oldest } or with_features ""
-    options.expect = 1
-    cluster:spawn("a", options)
-    assert.not_equal(0, cluster:wait_end("a"))
-    assert.matches("from a newer version", cluster:log("a"))
   end)
 end)

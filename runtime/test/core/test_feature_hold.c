@@ -1,12 +1,15 @@
 /* The hold of new features after an upgrade, on simulated nodes with an object store. */
 #include "backup_kit.h"
 #include "consensus/state/feature_hold.h"
+#include "consensus/state/internal.h"
 #include "core/election/election.h"
 
-#define HOLD_MS 60000
-#define LATE_MS 8000 /* An idle leader checks the hold only every few seconds. */
+#define HOLD_MS     60000
+#define NEW_FEATURE 200  /* Upgraded nodes have it, whether or not this build has a new feature. */
+#define LATE_MS     8000 /* An idle leader checks the hold only every few seconds. */
 
 static struct {
+    enum myco_release old_release;
     bool is_old[BACKUP_NODES_MAX];
     uint64_t hold_ms;
     unsigned founder_count;
@@ -21,8 +24,10 @@ static void on_start(struct myco_sim *sim, unsigned host, void *data)
         .feature_hold_ms = world.hold_ms};
     (void)data;
     if (world.is_old[host])
-        options.hidden_features =
-            myco_features_without(myco_features_supported(), myco_features_of_previous_release());
+        options.hidden_features = myco_features_without(
+            myco_features_supported(), myco_features_of_release(world.old_release));
+    else
+        myco_features_add(&options.added_features, NEW_FEATURE);
     core_kit_start_with(&kit.nodes[host], sim, host, options, &(struct myco_core_events){0});
     for (unsigned other = 0; other < world.founder_count; other++) {
         struct myco_addr seed = myco_sim_addr(other);
@@ -132,7 +137,8 @@ static void restore(void)
 
 static bool is_active(void)
 {
-    return myco_state_feature(core_of(0)->state, MYCO_FEATURE_MORE_FEATURES);
+    return !myco_features_has_all(
+        myco_features_of_release(world.old_release), core_of(0)->state->features_active);
 }
 
 static bool is_active_after(uint64_t ms)
@@ -173,17 +179,25 @@ static void test_new_cluster(void)
     backup_kit_stop();
 }
 
-static void test_default_length(void)
+static void test_held_command(void)
 {
     struct reply reply = {0};
     create_cluster(1, true, 0);
     restart(0, false);
-    myco_sim_jump_wall_clock(kit.sim, 0, 3 * MYCO_HOLD_DEFAULT_MS);
-    ok(!is_active_after(10000), "a single node holds new features, whatever its wall clock shows");
     myco_core_submit(
         core_of(0), MYCO_COMMAND_FORGET, &(struct myco_buf){0}, 1000, on_reply, &reply);
+    backup_kit_await(is_done, &reply, "the refusal");
     ok(reply.status == MYCO_EVERSION && strstr(reply.message, "run `pulse features activate`"),
         "the error for a held feature names the command");
+    backup_kit_stop();
+}
+
+static void test_default_length(void)
+{
+    create_cluster(1, true, 0);
+    restart(0, false);
+    myco_sim_jump_wall_clock(kit.sim, 0, 3 * MYCO_HOLD_DEFAULT_MS);
+    ok(!is_active_after(10000), "a single node holds new features, whatever its wall clock shows");
     skip_to(MYCO_HOLD_DEFAULT_MS - 10000);
     ok(!is_active_after(8000), "the hold lasts 24 hours");
     ok(is_active_after(4000), "and then ends");
@@ -235,6 +249,44 @@ static void test_restore(void)
     backup_kit_stop();
 }
 
+static void test_restore_after_rollback(void)
+{
+    create_cluster(1, true, HOLD_MS);
+    restart(0, false);
+    restart(0, true);
+    skip_to(HOLD_MS - LATE_MS);
+    restore();
+    ok(!is_active_after(HOLD_MS - LATE_MS), "the older release's backup starts a whole hold");
+    ok(is_active_after(2 * LATE_MS), "which ends");
+    backup_kit_stop();
+}
+
+static void test_hold_after_earlier_hold(void)
+{
+    create_cluster(2, true, HOLD_MS);
+    world.old_release = MYCO_RELEASE_0_4;
+    restart_founders(true);
+    is_int(activate(false).status, 0, "the hold of 0.3.0 is ended");
+    ok(!myco_state_hold(core_of(0)->state).is_ended, "that does not end the hold of 0.4.0");
+    backup_kit_stop();
+}
+
+static void test_further_upgrade_during_hold(void)
+{
+    create_cluster(1, true, HOLD_MS);
+    restart(0, false);
+    skip_to(HOLD_MS / 2);
+    struct myco_state *state = core_of(0)->state;
+    const struct myco_member_record *member = myco_state_member(state, core_of(0)->identity.id);
+    struct myco_member_record joiner = *member;
+    myco__hold_on_join(state, member, &joiner);
+    ok(myco_state_hold(state).elapsed_ms > 0, "a restart of the same version continues the hold");
+    strcpy(joiner.version, "9.9.9");
+    myco__hold_on_join(state, member, &joiner);
+    ok(myco_state_hold(state).elapsed_ms == 0, "another version starts it again");
+    backup_kit_stop();
+}
+
 /* Applies the INIT command that restores `definitions` to a new state. */
 static int apply_restore(struct myco_state *state, struct myco_buf *definitions)
 {
@@ -264,7 +316,7 @@ static void test_backups_of_other_releases(void)
     myco_state_free(state);
 
     state = myco_state_new(&(struct myco_state_events){0});
-    myco_features_add(&source->features_active, 200);
+    myco_features_add(&source->features_active, NEW_FEATURE);
     myco_state_write_definitions(source, &definitions);
     is_int(apply_restore(state, &definitions), MYCO_EVERSION,
         "a node halts if a backup has a feature that it lacks");
@@ -349,18 +401,29 @@ static void test_close_during_activation(void)
     backup_kit_stop();
 }
 
-int main(void)
+static void test_upgrades_from(enum myco_release release)
 {
-    test_new_cluster();
+    world.old_release = release;
     test_default_length();
     test_restarts();
     test_second_upgrade(1);
     test_second_upgrade(3);
     test_restore();
-    test_backups_of_other_releases();
+    test_restore_after_rollback();
+    test_further_upgrade_during_hold();
     test_absent_node(stop, "stopped");
     test_absent_node(crash, "crashed");
     test_replacement_before_stop();
+}
+
+int main(void)
+{
+    test_upgrades_from(MYCO_RELEASE_PREVIOUS);
+    test_new_cluster();
     test_close_during_activation();
+    test_upgrades_from(MYCO_RELEASE_0_3);
+    test_held_command();
+    test_backups_of_other_releases();
+    test_hold_after_earlier_hold();
     return plan_done();
 }

@@ -1,0 +1,38 @@
+-- Options of spec.support.cluster that start a node of another release.
+
+local helper <const> = require "spec.support.helper"
+local uv <const> = require "luv"
+
+local M <const> = {}
+
+--- The release from which the specs upgrade. SPEC_RELEASE selects an older one.
+M.PREVIOUS = os.getenv "SPEC_RELEASE" or "0.4.0"
+
+local previous_program
+
+--- Returns the options for the real previous release. The first call in a clone builds it.
+function M.previous()
+  if not previous_program then
+    local process <const> = helper.spawn { "scripts/previous-release", M.PREVIOUS }
+    assert(process:wait_end() == 0, process.err)
+    previous_program = process.out:match "[^\n]+"
+  end
+  return { program = previous_program }
+end
+
+--- Returns the options for this build with other features: its own that are below `features.below` (default: all),
+--- and the numbers in the string `features.added`.
+function M.with_features(features, args)
+  local environment <const> = { "SPEC_FEATURES_ADDED=" .. (features.added or "") }
+  environment[2] = features.below and "SPEC_FEATURES_BELOW=" .. features.below
+  for name, value in pairs(uv.os_environ()) do environment[#environment + 1] = name .. "=" .. value end
+  return { program = helper.build .. "/bin/mycorrizal-features", environment = environment, args = args }
+end
+
+--- A feature that no release has. It lets a spec observe the hold, whether or not this build has a new feature.
+M.NEW_FEATURE = 200
+
+--- Returns the options for this build, with NEW_FEATURE.
+function M.upgraded(args) return M.with_features({ added = tostring(M.NEW_FEATURE) }, args) end
+
+return M

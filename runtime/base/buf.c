@@ -31,13 +31,15 @@ void myco_buf_clear(struct myco_buf *buf)
     buf->failed = buf->lacks_memory = false;
 }
 
-static bool mark_failed(struct myco_buf *buf)
+/* Always returns false, for callers that return it. */
+MYCO_OPTIONAL_RESULT static bool mark_failed(struct myco_buf *buf)
 {
     buf->failed = true;
     return false;
 }
 
-static bool mark_out_of_memory(struct myco_buf *buf)
+/* Always returns false, like mark_failed(). */
+MYCO_OPTIONAL_RESULT static bool mark_out_of_memory(struct myco_buf *buf)
 {
     buf->lacks_memory = true;
     return mark_failed(buf);

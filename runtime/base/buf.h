@@ -7,6 +7,7 @@
 #include <stdint.h>
 
 #include "mycorrizal.h"
+#include "platform/optional_result.h"
 #include "platform/text.h"
 
 /* A zeroed buffer is empty. `failed` stays set once a large allocation has failed (see mem.h) or a
@@ -24,7 +25,9 @@ struct myco_buf {
 struct myco_buf myco_buf_message(uint8_t kind, uint64_t value);
 void myco_buf_free(struct myco_buf *buf);  /* leaves it empty and reusable */
 void myco_buf_clear(struct myco_buf *buf); /* retains the memory, and resets `failed` */
-bool myco_buf_reserve(struct myco_buf *buf, size_t more);
+/* Makes room for `more` bytes. Returns false if `failed` is set. Only a caller that writes to
+ * `data` itself needs the result. */
+MYCO_OPTIONAL_RESULT bool myco_buf_reserve(struct myco_buf *buf, size_t more);
 void myco_buf_bytes(struct myco_buf *buf, const void *bytes, size_t size);
 void myco_buf_u8(struct myco_buf *buf, uint8_t value);
 void myco_buf_u16(struct myco_buf *buf, uint16_t value);

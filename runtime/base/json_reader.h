@@ -12,6 +12,7 @@
 #pragma once
 
 #include "mycorrizal.h"
+#include "platform/optional_result.h"
 
 /* Each token is represented by a character that it can start with. */
 enum myco_json_token {
@@ -83,8 +84,8 @@ bool myco_json_next_member(struct myco_json *json, struct myco_slice *escaped_na
 /* Returns true if there was no error, and only white space remains. */
 bool myco_json_finish(struct myco_json *json);
 
-/* Reads one token, without checking that it may appear here. */
-enum myco_json_token myco_json_next_token(struct myco_json *json);
+/* Reads one token into `json->token` and returns it, without checking that it may appear here. */
+MYCO_OPTIONAL_RESULT enum myco_json_token myco_json_next_token(struct myco_json *json);
 
 /* Converts the last token, for which is_integer is set. Returns false if it is out of range. */
 bool myco_json_integer(const struct myco_json *json, int64_t *value);

@@ -27,11 +27,11 @@ static void append_current_utc_time(struct myco_buf *line)
     myco_buf_printf(line, "%s.%03uZ", text, (unsigned)(now_ms % 1000));
 }
 
-/* Writes a line, or drops it on an error, because logging must not stop the program. */
 static void write_line(struct myco_buf *line)
 {
     myco_buf_u8(line, '\n');
-    if (!line->failed) myco_os_file_write(MYCO_OS_STDERR, line->data, line->size);
+    /* An error drops the line, because logging must not stop the program. */
+    if (!line->failed) (void)myco_os_file_write(MYCO_OS_STDERR, line->data, line->size);
     myco_buf_free(line);
 }
 

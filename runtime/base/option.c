@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "base/parse_units.h"
 
 #define VALUE_SIZE_MAX 4096
@@ -133,8 +134,8 @@ static int check_text(const struct myco_option *option, const char *value, struc
 
 static uint64_t number_max(const struct myco_option *option)
 {
-    if (option->max != 0) return option->max;
-    return option->width == 4 ? UINT32_MAX : UINT64_MAX;
+    uint64_t field_max = UINT64_MAX >> (64 - 8 * option->width);
+    return min_u64(or_default(option->max, field_max), field_max);
 }
 
 static int range_error(const struct myco_option *option, const char *value, struct myco_err *err)

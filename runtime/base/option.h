@@ -14,6 +14,7 @@
 
 #include "base/buf.h"
 #include "base/err.h"
+#include "platform/optional_result.h"
 
 enum myco_option_type {
     MYCO_OPTION_TEXT,        /* char * */
@@ -65,7 +66,7 @@ struct myco_option_set {
 };
 bool myco_option_set_has(const struct myco_option_set *set, size_t position);
 /* Adds an option to the set. Returns false if it was already present. */
-bool myco_option_set_add(struct myco_option_set *set, size_t position);
+MYCO_OPTIONAL_RESULT bool myco_option_set_add(struct myco_option_set *set, size_t position);
 
 /* Parses --name VALUE, --name=VALUE, and --name or --no-name for booleans. It stops at the first
  * argument without a leading '-', or after "--". A repeated list option appends its elements. Sets

@@ -299,7 +299,7 @@ static void drain_output(struct myco_tls_session *session, struct myco_buf *to_s
     char *ciphertext;
     long ciphertext_size = BIO_get_mem_data(session->write_bio, &ciphertext);
     if (ciphertext_size > 0) myco_buf_bytes(to_send, ciphertext, (size_t)ciphertext_size);
-    (void)BIO_reset(session->write_bio);
+    (void)BIO_reset(session->write_bio); /* It cannot fail for a memory BIO. */
 }
 
 int myco_tls_session_decrypt_encrypt(struct myco_tls_session *session, struct myco_slice received,

@@ -106,7 +106,7 @@ void myco__broadcast_now(struct myco_swim *swim, const struct myco__member *memb
         const struct myco__member *to = swim->probe_order[i];
         if (!myco__member_is_live(to) || to == member) continue;
         myco__begin_datagram(swim);
-        encode_update(swim, member);
+        (void)encode_update(swim, member); /* It fits in an empty datagram. */
         myco__send_to_member(swim, to);
         sent_count++;
     }

@@ -113,9 +113,10 @@ static void send_with_key(struct myco_swim *swim, const struct myco__swim_path *
 {
     struct myco_slice bytes;
     if (!finish_datagram(swim, key, &bytes)) return;
-    if (!path->tcp_peer)
+    if (!path->tcp_peer) /* Gossip tolerates loss. */
         (void)swim->env->ops->datagram_send(swim->env, &path->addr, bytes);
     else if (swim->events.send_tcp)
+        /* Gossip tolerates loss. */
         (void)swim->events.send_tcp(path->tcp_peer, bytes, swim->events.data);
 }
 

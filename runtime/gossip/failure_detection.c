@@ -44,7 +44,8 @@ static uint64_t round_trip_ms(const struct myco_swim *swim)
 void myco__local_health_score_add(struct myco_swim *swim, int points)
 {
     int new_score = (int)swim->health_score + points;
-    swim->health_score = new_score < 0 ? 0 : min_u64(new_score, MYCO__LOCAL_HEALTH_SCORE_MAX);
+    swim->health_score =
+        new_score < 0 ? 0 : min_u32((uint32_t)new_score, MYCO__LOCAL_HEALTH_SCORE_MAX);
 }
 
 static void write_ping(struct myco_swim *swim, const struct myco__member *target, uint32_t sequence)
@@ -99,7 +100,7 @@ static void send_indirect_probes(struct myco_swim *swim, struct myco__swim_probe
     struct myco__member *target = myco__member_get(swim, probe->id);
     if (!target) return;
     write_ping(swim, target, probe->sequence);
-    (void)myco__send_tcp(swim, probe->id);
+    (void)myco__send_tcp(swim, probe->id); /* The indirect probes follow in either case. */
     struct myco__member *picked[INDIRECT_PROBERS];
     unsigned count = myco__members_pick_random(swim, probe->id, INDIRECT_PROBERS, picked);
     struct myco__swim_message request = {.type = MYCO__PING_REQ,

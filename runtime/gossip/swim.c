@@ -106,6 +106,7 @@ static void init_self(struct myco_swim *swim, const struct myco_swim_options *op
     self->changed_ms = myco_now_ms(swim->env);
     char name[MYCO_NAME_SIZE_MAX + 1] = "";
     if (options->name) myco_text_copy(name, sizeof name, options->name);
+    /* There are no old details to free. */
     (void)myco__member_set_details(&swim->self, name, myco_bytes(NULL, 0));
     myco_list_init(&swim->self.queue_link);
 }

@@ -17,6 +17,7 @@
 #include "base/map.h"
 #include "base/numbers.h"
 #include "gossip/swim.h"
+#include "platform/optional_result.h"
 
 #define MYCO__PROBE_MS           200  /* The interval between probes. */
 #define MYCO__PROBE_TIMEOUT_MS   100  /* For a direct probe, before indirect ones start. */
@@ -205,8 +206,10 @@ void myco__send_via_udp_or_tcp(struct myco_swim *swim, const struct myco__swim_p
 bool myco__send_tcp(struct myco_swim *swim, uint64_t peer); /* False if not connected. */
 /* Sends over UDP, or over TCP if UDP to this member is known to be blocked. */
 void myco__send_to_member(struct myco_swim *swim, const struct myco__member *to);
-/* Appends a member's record (with details if `is_full`) if it fits. Returns whether it did. */
-bool myco__encode_member(struct myco_swim *swim, const struct myco__member *member, bool is_full);
+/* Appends a member's record (with details if `is_full`) if it fits, and returns whether it did. Two
+ * records always fit after a datagram's first message. */
+MYCO_OPTIONAL_RESULT bool myco__encode_member(
+    struct myco_swim *swim, const struct myco__member *member, bool is_full);
 
 /* members.c */
 

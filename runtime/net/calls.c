@@ -104,7 +104,8 @@ static bool wait_for_socket(myco_socket_t socket, int event, uint64_t until_ns)
     uint64_t now_ns = uv_hrtime();
     if (now_ns >= until_ns) return false;
     uint64_t left_ms = (until_ns - now_ns + 999999) / 1000000;
-    myco_os_socket_wait(socket, event, left_ms < 1000 ? (int)left_ms : 1000);
+    /* The caller retries its transfer in either case. */
+    (void)myco_os_socket_wait(socket, event, left_ms < 1000 ? (int)left_ms : 1000);
     return true;
 }
 
@@ -249,7 +250,7 @@ void myco__calls_tick(struct myco_call_pool *calls, uint64_t now_ms)
         if (__atomic_exchange_n(&conn->was_used, false, __ATOMIC_RELAXED)) conn->active_ms = now_ms;
         if (LOAD_ACQUIRE(&conn->is_ended) || LOAD_ACQUIRE(&calls->idle[i]) == SLOT_MUST_CLOSE ||
             now_ms - conn->active_ms >= IDLE_TIMEOUT_MS)
-            close_if_idle(calls, i);
+            (void)close_if_idle(calls, i); /* A later tick closes a connection that is in use. */
     }
 }
 

@@ -26,7 +26,7 @@ static void on_incoming(uv_stream_t *listener, int status)
     struct sockaddr_storage from;
     int address_size = sizeof from;
     if (uv_tcp_getpeername(&conn->tcp, (struct sockaddr *)&from, &address_size) == 0)
-        myco_addr_from_sockaddr(&conn->addr, &from);
+        (void)myco_addr_from_sockaddr(&conn->addr, &from); /* A TCP socket has an IP address. */
     if (myco__conn_exceeds_limits(conn)) {
         myco__conn_refuse(conn, MYCO_NET_REFUSED_TOO_MANY, "");
         return;
@@ -55,7 +55,7 @@ int myco__listen(struct myco_net *net, struct myco_addr *bound, struct myco_err 
             myco_addr_text(&net->options.listen, text), uv_strerror(status));
         return myco_err_wrap(err, myco_err_code(err), "cannot listen for peers");
     }
-    myco_addr_from_sockaddr(bound, &address);
+    (void)myco_addr_from_sockaddr(bound, &address); /* A TCP socket has an IP address. */
     return 0;
 }
 
@@ -92,7 +92,7 @@ void myco__dial_soon(struct myco_net *net, struct myco__peer *peer)
 void myco__dial_with_backoff(struct myco_net *net, struct myco__peer *peer)
 {
     const struct myco_net_options *options = &net->options;
-    unsigned backoff_ms = peer->backoff_ms;
+    uint64_t backoff_ms = peer->backoff_ms;
     /* The jitter only needs to differ between nodes. */
     uint64_t jitter = myco_hash_mix(options->id ^ options->generation, ++net->backoff_count);
     uint64_t delay_ms = backoff_ms - jitter % (backoff_ms / 2 + 1);

@@ -7,6 +7,7 @@
 #include "base/map.h"
 #include "net/net.h"
 #include "platform/acceptor.h"
+#include "platform/optional_result.h"
 #include "wire/frame.h"
 
 _Static_assert(MYCO_LANE_COUNT == MYCO_FRAME_LANE_COUNT,
@@ -95,7 +96,7 @@ struct myco__peer {
     struct myco__conn *dial_conn;       /* The outgoing attempt, until it succeeds or fails. */
     uint64_t dial_at_ms;                /* MYCO__NEVER if no dial is scheduled. */
     uint64_t call_conn_dial_at_ms;      /* When a call connection may be dialled, or MYCO__NEVER. */
-    unsigned backoff_ms;                /* 0 means an immediate redial. */
+    uint64_t backoff_ms;                /* 0 means an immediate redial. */
     enum myco_net_refusal last_refusal; /* The last rejection that was logged. */
     enum myco_down_reason last_dial_failure; /* The last dial failure that was logged. */
 };
@@ -199,7 +200,8 @@ uint64_t myco__calls_next_peer_to_dial(struct myco_call_pool *calls); /* A peer 
 /* Gives the pool the TLS state and a copy of the socket of `from`. The caller closes `from`. */
 bool myco__calls_adopt_connection(struct myco_call_pool *calls, struct myco__conn *from);
 /* Closes the connections to a peer (0: all) once they are idle. Returns whether any is in use. */
-bool myco__calls_close_idle(struct myco_call_pool *calls, uint64_t peer, bool interrupt);
+MYCO_OPTIONAL_RESULT bool myco__calls_close_idle(
+    struct myco_call_pool *calls, uint64_t peer, bool interrupt);
 void myco__calls_tick(struct myco_call_pool *calls, uint64_t now_ms);
 
 void myco__calls_dial(struct myco_net *net); /* Dials if a thread lacks an idle call connection. */

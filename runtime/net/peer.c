@@ -304,7 +304,7 @@ static void on_goodbye(struct myco__conn *conn, struct myco_slice payload)
 {
     char text[MYCO_ADDR_TEXT_MAX];
     uint8_t reason = 0;
-    myco_link_get_goodbye(&reason, payload); /* If it cannot be parsed, the reason is unknown. */
+    (void)myco_link_get_goodbye(&reason, payload); /* If it is malformed, the reason is unknown. */
     bool is_displaced = reason == MYCO_GOODBYE_IDENTITY;
     bool is_incompatible_peer = reason == MYCO_GOODBYE_VERSION || reason == MYCO_GOODBYE_CLUSTER ||
                                 reason == MYCO_GOODBYE_STALE ||

@@ -390,7 +390,7 @@ int myco__tls_write(struct myco__tls *tls, struct myco_slice plain)
     ERR_clear_error();
     int result = SSL_write(tls->ssl, plain.data, (int)plain.size);
     if (result == (int)plain.size) return 0;
-    translate_ssl_result(tls, result);
+    (void)translate_ssl_result(tls, result); /* Stores the message. Any short write is an error. */
     return MYCO_EPROTO;
 }
 

@@ -5,7 +5,11 @@
 #include "platform/address.h"
 
 /* A file descriptor, or on Windows a SOCKET. Lua gets it as an integer. */
+#if defined(_WIN32)
 typedef intptr_t myco_socket_t;
+#else
+typedef int myco_socket_t;
+#endif
 #define MYCO_NO_SOCKET ((myco_socket_t)(-1))
 
 enum { MYCO_OS_READABLE = 1, MYCO_OS_WRITABLE = 2 };

@@ -2,6 +2,7 @@
  * a pair of sockets on Windows, and a pipe elsewhere. Errors are libuv's negative codes. */
 #pragma once
 
+#include "platform/optional_result.h"
 #include "platform/socket.h"
 
 struct myco_os_wakeup {
@@ -17,4 +18,4 @@ void myco_os_wakeup_signal(const struct myco_os_wakeup *wakeup);
 
 /* Clears the flag, and returns whether it was set. A signal may arrive just after the work that it
  * announces was taken, so clear the flag on every wakeup, and then look for work. */
-bool myco_os_wakeup_clear(const struct myco_os_wakeup *wakeup);
+MYCO_OPTIONAL_RESULT bool myco_os_wakeup_clear(const struct myco_os_wakeup *wakeup);

@@ -221,7 +221,8 @@ static void on_ended_session_data(struct myco_route *route, const struct myco__r
         myco_buf_u64(&payload, route->options.self);
         myco_buf_u32(&payload, dest->tag);
         myco_buf_u8(&payload, MYCO_ROUTE_DROP_STALE);
-        myco__flow_send_control(route, hop, relay->sender_id, MYCO__RELAY_BREAK, 0, &payload);
+        /* If this is lost, further data of the ended session causes another reply. */
+        (void)myco__flow_send_control(route, hop, relay->sender_id, MYCO__RELAY_BREAK, 0, &payload);
     }
 }
 

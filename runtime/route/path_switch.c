@@ -75,7 +75,8 @@ static void send_padded(struct myco_route *route, const struct myco__peer *peer,
     for (uint16_t i = 0; i < dests; i++)
         myco__relay_put_destination(&payload, &(struct myco__relay_dest){peer->id, 0, 0});
     myco__relay_put_trailer(&payload, &relay, dests);
-    route->lower->ops->send(route->lower, peer->id, lane, MYCO_MESSAGE_RELAY, &payload);
+    /* A switch that gets no reply times out. */
+    (void)route->lower->ops->send(route->lower, peer->id, lane, MYCO_MESSAGE_RELAY, &payload);
 }
 
 static void send_direct(struct myco_route *route, const struct myco__peer *peer, uint8_t kind,

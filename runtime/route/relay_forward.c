@@ -18,7 +18,9 @@ static void drop_message(struct myco_route *route, const struct myco__relay_mess
     myco_buf_u64(&payload, dest->node_id);
     myco_buf_u32(&payload, dest->tag);
     myco_buf_u8(&payload, (uint8_t)reason);
-    myco__flow_send_control(route, prev_peer, relay->sender_id, MYCO__RELAY_BREAK, 0, &payload);
+    /* If this is lost, the sender notices that its data is not acknowledged. */
+    (void)myco__flow_send_control(
+        route, prev_peer, relay->sender_id, MYCO__RELAY_BREAK, 0, &payload);
 }
 
 /* Sends one copy of the message for all destinations that have the same next hop as `first`. */

@@ -188,7 +188,8 @@ static int op_send(struct myco_transport *transport, uint64_t id, enum myco_lane
 
 void myco_route_reply(struct myco_route *route, uint64_t id, uint8_t type, struct myco_buf *payload)
 {
-    if (route->lower) route->lower->ops->send(route->lower, id, MYCO_LANE_DATA, type, payload);
+    if (route->lower) /* Without a reply, the request times out. */
+        (void)route->lower->ops->send(route->lower, id, MYCO_LANE_DATA, type, payload);
     myco_buf_free(payload);
 }
 

@@ -34,7 +34,7 @@ struct myco__session {
     uint64_t remote_features; /* The first word of the features in the last OPEN received, or 0. */
     uint64_t last_hop_id;     /* The neighbour that carried the last message. */
     uint64_t open_at_ms, last_progress_ms, stale_reply_ms, ack_at_ms;
-    unsigned backoff_ms;
+    uint64_t backoff_ms;
     struct myco_list opening, unacked, ack_pending; /* Links into the route's lists. */
     struct myco_list send_queue; /* struct myco__queued_message that cannot be sent yet. */
     uint64_t queued_units[MYCO_LANE_COUNT]; /* Queued data, which counts towards the flow limit. */
@@ -77,7 +77,7 @@ struct myco__peer {
     bool broken, rejected, slow;      /* detour.c uses the fields from here to `redial_at_ms`. */
     bool is_probing;    /* A connection exists, but is not `up` until it passes a probe. */
     uint8_t loss_count; /* Consecutive connections lost since the peer last started. */
-    uint32_t pause_ms;
+    uint64_t pause_ms;
     uint64_t lost_generation;       /* The peer's generation that `loss_count` refers to. */
     uint64_t connection_lost_at_ms; /* When a connection was last lost, or a probe began. */
     uint64_t link_healed_at_ms;     /* When a broken link last came up; 0: never. */

@@ -113,7 +113,8 @@ void myco__session_send_open(struct myco_route *route, struct myco__peer *peer)
     if (!hop) return;
     struct myco_buf payload = {0};
     myco__session_open_write(&payload, &open);
-    myco__flow_send_control(route, hop, peer->id, MYCO__RELAY_OPEN, 0, &payload);
+    /* OPEN is repeated until the session is established. */
+    (void)myco__flow_send_control(route, hop, peer->id, MYCO__RELAY_OPEN, 0, &payload);
 }
 
 void myco__session_start(struct myco_route *route, struct myco__peer *peer, uint64_t delay_ms)

@@ -15,6 +15,7 @@
 #include <stdint.h>
 #include <string.h>
 
+#include "platform/optional_result.h"
 #include "store/container.h"
 
 struct myco__slabs;
@@ -91,7 +92,7 @@ static inline void myco__chunk_ref(struct myco__chunk *chunk) /* Ignores NULL. *
 /* Drops a reference, ignoring NULL. Frees a leaf immediately, and queues an inner chunk. */
 void myco__chunk_unref(struct myco__chunk_pool *pool, struct myco__chunk *chunk);
 /* Frees about *budget queued chunks and decrements *budget. Returns true if none remain. */
-bool myco__chunks_free_garbage(struct myco__chunk_pool *pool, size_t *budget);
+MYCO_OPTIONAL_RESULT bool myco__chunks_free_garbage(struct myco__chunk_pool *pool, size_t *budget);
 
 /* Defragments memory: moves the tree's unshared chunks out of slabs that are being emptied, from
  * the element at *position. Spends one unit of *budget per visited chunk, and adds to *moved.
@@ -149,8 +150,10 @@ struct myco__tree_cursor {
  * MYCO__BY_POSITION, it searches a single leaf for the key. `cursor` may be NULL. */
 bool myco__run_seek(struct myco__element_run run, enum myco__tree_order order, uint64_t rank,
     struct myco_slice key, struct myco__tree_cursor *cursor, struct myco__element *element);
-bool myco__tree_seek(const struct myco__tree_link *tree, enum myco__tree_order order, uint64_t rank,
-    struct myco_slice key, struct myco__tree_cursor *cursor, struct myco__element *element);
+/* Like myco__run_seek(). Sets `cursor` in either case, and returns whether the element exists. */
+MYCO_OPTIONAL_RESULT bool myco__tree_seek(const struct myco__tree_link *tree,
+    enum myco__tree_order order, uint64_t rank, struct myco_slice key,
+    struct myco__tree_cursor *cursor, struct myco__element *element);
 /* Finds the element at `position`. Just past the last element, it sets only `cursor`. */
 void myco__tree_seek_position(const struct myco__tree_link *tree, uint64_t position,
     struct myco__tree_cursor *cursor, struct myco__element *element);
@@ -159,7 +162,8 @@ uint64_t myco__cursor_position(
 const uint8_t *myco__stored_skip(const uint8_t *pos, uint64_t count);
 /* Calls `cb` for each element from position `from` on. Returns false if the callback did. */
 bool myco__run_each(struct myco__element_run run, uint64_t from, myco__element_cb cb, void *data);
-bool myco__tree_each(
+/* Calls `cb` for each element from position `from` on. Returns false if the callback did. */
+MYCO_OPTIONAL_RESULT bool myco__tree_each(
     const struct myco__chunk *root, uint64_t from, myco__element_cb cb, void *data);
 
 /* ── btree_edit.c ── After ENOMEM, the only valid operation on the tree is to release it. */

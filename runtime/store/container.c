@@ -41,9 +41,11 @@ uint64_t myco_container_memory(const struct myco_container *container)
     return myco_container_bytes(container) + members;
 }
 
-/* Searches the container's elements, whether inline or in its tree. `position` may be NULL. */
-static bool seek_element(const struct myco_container *container, enum myco__tree_order order,
-    uint64_t rank, struct myco_slice key, struct myco__element *element, uint64_t *position)
+/* Searches the container's elements, whether inline or in its tree, and returns whether the element
+ * exists. Sets `position` in either case, unless that is NULL. */
+MYCO_OPTIONAL_RESULT static bool seek_element(const struct myco_container *container,
+    enum myco__tree_order order, uint64_t rank, struct myco_slice key,
+    struct myco__element *element, uint64_t *position)
 {
     struct myco__tree_cursor local_cursor = {.index = 0},
                              *cursor = position != NULL ? &local_cursor : NULL;
@@ -153,7 +155,8 @@ bool myco_container_scan(
 uint64_t myco_container_string_length(const struct myco_container *string)
 {
     struct myco__element last_page = {{NULL, 0}, {NULL, 0}};
-    myco_container_at(string, string->element_count - 1, &last_page);
+    /* A string has at least one page. */
+    (void)myco_container_at(string, string->element_count - 1, &last_page);
     return (string->element_count - 1) * (uint64_t)MYCO__STRING_PAGE_SIZE + last_page.value.size;
 }
 

@@ -16,6 +16,7 @@
 #pragma once
 
 #include "base/varint.h"
+#include "platform/optional_result.h"
 
 /* One element. A list's elements have no key, and a set's have no value. In a sorted set, the value
  * is a score (myco_score_encode()). */
@@ -72,7 +73,7 @@ uint64_t myco_container_key_rank(const struct myco_container *container, struct 
 #define MYCO_STREAM_ID_SIZE 16
 typedef bool (*myco__element_cb)(const struct myco__element *element, void *data);
 /* Calls `cb` for each element from position `from` on. Returns false if the callback did. */
-bool myco_container_each(
+MYCO_OPTIONAL_RESULT bool myco_container_each(
     const struct myco_container *container, uint64_t from, myco__element_cb cb, void *data);
 /* Scans in an order that edits do not change, so a scan sees every element that exists throughout
  * it. To resume, pass the myco_container_scan_cursor() of the first unseen element. A small

@@ -130,6 +130,7 @@ static void end_open_segment(struct myco_journal *journal, const struct myco__se
 {
     struct myco__log_record record = {.stream = UINT64_MAX, .kind = MYCO__KIND_DROP};
     if (segment->last_sequence >= segment->first_sequence) journal->needs_roll = true;
+    /* Queuing a DROP record cannot fail. */
     if (myco_list_empty(&journal->batches)) (void)myco__journal_enqueue(journal, &record);
 }
 

@@ -336,7 +336,7 @@ void myco_journal_drop_stream(struct myco_journal *journal, uint64_t id)
     struct myco__journal_stream *stream = myco_map_get(&journal->streams, id);
     if (stream == NULL) return;
     struct myco__log_record record = {.stream = id, .kind = MYCO__KIND_DROP};
-    (void)myco__journal_enqueue(journal, &record);
+    (void)myco__journal_enqueue(journal, &record);          /* Queuing a DROP record cannot fail. */
     myco__stream_note_append(journal, id, record.sequence); /* Keep DROP while a snapshot exists */
     job_new(journal, stream, MYCO__JOB_DROP);
 }

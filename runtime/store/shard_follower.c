@@ -218,7 +218,8 @@ static bool is_from_primary(struct myco_shard *shard, uint64_t from,
 {
     if (shard->role == MYCO__ROLE_NONE) return false;
     if (header->epoch < shard->epoch) {
-        send_header_only(shard, from, MYCO__MSG_REJECT);
+        /* Its next message is rejected too. */
+        (void)send_header_only(shard, from, MYCO__MSG_REJECT);
         return false;
     }
     if (header->kind == MYCO__MSG_HELLO) { /* Ignore a HELLO meant for this node's previous run. */

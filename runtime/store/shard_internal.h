@@ -28,6 +28,7 @@
 
 #include "base/list.h"
 #include "base/map.h"
+#include "platform/optional_result.h"
 #include "store/container.h"
 #include "store/shard_read_lease.h"
 #include "store/shard_receipts.h"
@@ -550,7 +551,9 @@ void myco__member_send_pending(struct myco_shard *shard, struct myco__member *me
 void myco__member_tick(struct myco_shard *shard, struct myco__member *member, uint64_t now_ms);
 void myco__member_receive(struct myco_shard *shard, struct myco__member *member,
     const struct myco__message_header *header, struct myco_reader *reader);
-int myco__member_send(
+/* Takes ownership of the payload. Handles a failure itself: it disconnects the member, or pauses
+ * sending to it. The result only tells the caller whether to record the message as sent. */
+MYCO_OPTIONAL_RESULT int myco__member_send(
     struct myco_shard *shard, struct myco__member *member, bool bulk, struct myco_buf *payload);
 void myco__member_write_header(const struct myco_shard *shard, const struct myco__member *member,
     uint8_t kind, struct myco_buf *payload);

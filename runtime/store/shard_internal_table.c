@@ -57,7 +57,8 @@ static void write_receipts(const struct myco_shard *shard, struct internal_item_
     struct myco_table_item item = {.key = myco_str(MYCO__RECEIPTS_KEY),
         .value = myco_buf_unchecked_slice(&receipts),
         .version = writer->applied};
-    if (receipts.size > 0 && writer->applied > 0) write_item(&item, writer);
+    /* The result only continues a scan. */
+    if (receipts.size > 0 && writer->applied > 0) (void)write_item(&item, writer);
     writer->out->failed |= receipts.failed;
     myco_buf_free(&receipts);
 }

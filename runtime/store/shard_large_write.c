@@ -214,7 +214,7 @@ void myco__large_write_continue(struct myco_shard *shard)
         if (rc == MYCO_EFULL) return;
         if (rc != 0) myco__large_write_fail(shard, rc);
     }
-    /* A NOOP record aborts a half-logged write. If appending it fails, the next tick retries. */
+    /* A NOOP record aborts a half-logged write. */
     if (myco__log_is_in_multi_record_write(log))
-        (void)myco__shard_append(shard, &noop, log->last + 1);
+        (void)myco__shard_append(shard, &noop, log->last + 1); /* The next tick retries. */
 }

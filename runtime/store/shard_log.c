@@ -139,8 +139,8 @@ void myco__log_push(struct myco__log *log, struct myco__record *record, uint64_t
     log->last = record->offset;
     if (record->time_ms > log->time_ms) log->time_ms = record->time_ms;
     update_epoch_ranges(log, record);
-    if (record->receipts_size > 0)
-        myco__receipts_read(&log->receipts,
+    if (record->receipts_size > 0) /* They were validated when the record was built or decoded. */
+        (void)myco__receipts_read(&log->receipts,
             myco_bytes(record->bytes + record->size - record->receipts_size, record->receipts_size),
             record->offset);
     if (sequence > 0) myco__log_add_durable_mark(log, sequence, record->offset);

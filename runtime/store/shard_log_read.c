@@ -21,7 +21,9 @@ int myco_shard_read_records(
         const struct myco_write *first = count ? record->changes[0].write : &noop;
         if (!cb(record->epoch, record->offset, record->time_ms, first, data)) break;
         for (uint32_t change = 1; change < count; change++)
-            cb(record->epoch, record->offset, record->time_ms, record->changes[change].write, data);
+            /* Only the first call's result counts, so that no record is split. */
+            (void)cb(record->epoch, record->offset, record->time_ms, record->changes[change].write,
+                data);
     }
     return 0;
 }

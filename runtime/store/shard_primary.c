@@ -27,7 +27,6 @@ void myco__member_write_header(const struct myco_shard *shard, const struct myco
     myco__message_header_write(payload, &header);
 }
 
-/* Sends the payload and takes ownership of it. EFULL or ENOMEM pauses sending to this member. */
 int myco__member_send(
     struct myco_shard *shard, struct myco__member *member, bool bulk, struct myco_buf *payload)
 {
@@ -167,7 +166,8 @@ static void send_records_to_member(struct myco_shard *shard, struct myco__member
     }
     /* A replica with a read lease needs the new commit index now, to serve the written keys. */
     if (member->sent_commit < shard->log.applied && myco__read_lease_is_held(shard, member))
-        send_append(shard, member, 0, 0, 0);
+        /* After a failure, the next tick sends it again. */
+        (void)send_append(shard, member, 0, 0, 0);
 }
 
 /* Records when the member fell behind the log, so that lasting lag can be detected. */
@@ -218,7 +218,8 @@ void myco__member_tick(struct myco_shard *shard, struct myco__member *member, ui
         should_restart = member->acked_offset < member->sent_offset && silent_ms >= resend_ms;
         if (!should_restart && !member->needs_start_message &&
             member->sent_commit < shard->log.applied && silent_ms >= MYCO__COMMIT_NOTIFY_DELAY_MS) {
-            send_append(shard, member, 0, 0, 0);
+            /* After a failure, the next tick sends it again. */
+            (void)send_append(shard, member, 0, 0, 0);
         }
         break;
     }

@@ -22,7 +22,8 @@ static void send_read_lease_release(struct myco_shard *shard)
     struct myco_buf payload = {0};
     myco__follower_write_header(shard, MYCO__MSG_LEASE_RELEASE, &payload);
     myco_buf_u64(&payload, shard->read_lease.released_ns);
-    myco__follower_send(shard, shard->primary_node, &payload);
+    /* If this is lost, the primary waits until the lease expires. */
+    (void)myco__follower_send(shard, shard->primary_node, &payload);
 }
 
 void myco__read_lease_on_record(struct myco_shard *shard, const struct myco__record *record)
@@ -57,7 +58,8 @@ void myco_shard_request_read_lease(struct myco_shard *shard, uint64_t reads)
     myco__follower_write_header(shard, MYCO__MSG_LEASE_REQUEST, &payload);
     myco_buf_u64(&payload, lease->requested_ns);
     myco_buf_u64(&payload, reads);
-    myco__follower_send(shard, shard->primary_node, &payload);
+    /* Without a lease, reads go to the primary, and later ones request it again. */
+    (void)myco__follower_send(shard, shard->primary_node, &payload);
 }
 
 void myco__read_lease_drop(struct myco_shard *shard)

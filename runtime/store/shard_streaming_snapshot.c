@@ -365,7 +365,7 @@ static void write_stale_keys(struct feed_writer *writer)
            set_pick_key(feed, &feed->stale, &key)) {
         struct myco_table_item item = {.key = myco_buf_as_slice(&key)};
         if (myco_table_find(feed->shard->table, item.key, &item))
-            write_item(&item, writer);
+            (void)write_item(&item, writer); /* The result only continues a scan. */
         else
             write_entry(writer->out, MYCO__FEED_DELETE, &item);
         if (set_has(&feed->large, item.key)) defer_large_value(feed, item.key);

@@ -17,7 +17,7 @@ struct myco_reclaim_domain *myco_domain_new(void);
 void myco_domain_free(struct myco_reclaim_domain *domain);
 /* Frees removed entries that no reader can still see, for about 0.1 ms. Returns true if more are
  * ready to be freed. The tables' writer thread calls this periodically. */
-bool myco_domain_poll(struct myco_reclaim_domain *domain);
+MYCO_OPTIONAL_RESULT bool myco_domain_poll(struct myco_reclaim_domain *domain);
 /* Passes `memory` to myco_free() once no reader can still see it. Writer thread only. */
 void myco_domain_retire(struct myco_reclaim_domain *domain, void *memory, size_t size);
 /* Sets `*flag`, in a later poll, once all read sections that have begun by now have ended. */
@@ -60,7 +60,7 @@ int myco_table_put_container(struct myco_table *table, struct myco_slice key,
     struct myco_container *container, uint64_t version, uint64_t expires_ms, bool *existed);
 bool myco_table_has_containers(const struct myco_table *table); /* True if it ever had one. */
 /* Deletes the key. Returns false if it was absent. */
-bool myco_table_del(struct myco_table *table, struct myco_slice key);
+MYCO_OPTIONAL_RESULT bool myco_table_del(struct myco_table *table, struct myco_slice key);
 /* Sizes the index of a new table for `count` entries. Writer only. */
 void myco_table_reserve(struct myco_table *table, uint64_t count);
 bool myco_table_find(const struct myco_table *table, struct myco_slice key,

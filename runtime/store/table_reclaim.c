@@ -302,7 +302,8 @@ static void free_ready_blocks(struct myco_reclaim_domain *domain, size_t budget)
     }
 }
 
-static bool collect_garbage(struct myco_reclaim_domain *domain)
+/* Returns true if more is ready to be freed. */
+MYCO_OPTIONAL_RESULT static bool collect_garbage(struct myco_reclaim_domain *domain)
 {
     if (domain->retired_count == 0 && domain->pool.garbage == NULL) return false;
     if (domain->open_block != NULL) defer_block(domain);

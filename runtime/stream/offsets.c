@@ -290,7 +290,9 @@ static void split_child(struct myco_offsets *branch, struct myco_offsets *child,
     MYCO_ARRAY_INSERT(branch->children, branch->used_length, index, sibling);
 }
 
-static bool merge_if_small(struct myco_offsets *branch, struct myco_offsets *left)
+/* Merges a child with the next one if both are small. Returns whether it did. */
+MYCO_OPTIONAL_RESULT static bool merge_if_small(
+    struct myco_offsets *branch, struct myco_offsets *left)
 {
     if (left[0].used_length + left[1].used_length > used_length_max(left) * 3 / 4) return false;
     move_tail(left + 1, 0, left);

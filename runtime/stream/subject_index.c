@@ -388,7 +388,8 @@ bool myco_subject_index_free_some(struct myco_subject_index *index, unsigned cou
 void myco_subject_index_free(struct myco_subject_index *index)
 {
     if (!index) return;
-    myco_subject_index_free_some(index, UINT32_MAX);
+    /* With this count, it frees everything. */
+    (void)myco_subject_index_free_some(index, UINT32_MAX);
     myco_map_free(&index->views);
     myco_trie_free(index->patterns);
     myco_free(index);

@@ -9,6 +9,7 @@
 
 #include "base/slice.h"
 #include "mycorrizal.h"
+#include "platform/optional_result.h"
 
 static inline bool myco_subject_is_long(struct myco_slice subject)
 {
@@ -38,7 +39,9 @@ struct myco_trie *myco_trie_new(void);
 void myco_trie_free(struct myco_trie *trie); /* Does not free the values. */
 /* The same (pattern, value) may be added several times, and must be removed as often. */
 void myco_trie_add(struct myco_trie *trie, struct myco_slice pattern, void *value);
-bool myco_trie_remove(struct myco_trie *trie, struct myco_slice pattern, void *value);
+/* Returns whether the pair was present. */
+MYCO_OPTIONAL_RESULT bool myco_trie_remove(
+    struct myco_trie *trie, struct myco_slice pattern, void *value);
 /* myco_trie_match() calls this for each value of each matching pattern, in insertion order. The
  * callback must neither change nor search the trie. */
 typedef void (*myco_trie_cb)(void *value, void *data);

@@ -15,11 +15,12 @@
 
 void myco_os_release_pages(void *start, size_t size)
 {
-    (void)madvise(start, size, MADV_DONTNEED);
+    (void)madvise(start, size, MADV_DONTNEED); /* If this fails, the pages stay resident. */
 }
 
 void myco_os_advise_pages(void *base, size_t size, enum myco_os_pages pages)
 {
+    /* The page size is only a hint. */
     (void)madvise(base, size, pages == MYCO_OS_PAGES_HUGE ? MADV_HUGEPAGE : MADV_NOHUGEPAGE);
 }
 
@@ -46,6 +47,7 @@ void myco_os_release_file_pages(const void *start, size_t size)
     size = (size - skipped) / page_size * page_size;
     bool is_anonymous = madvise(first_page, size, MADV_WIPEONFORK) == 0;
     if (madvise(first_page, size, MADV_KEEPONFORK) == 0 && !is_anonymous)
+        /* If this fails, the pages stay resident. */
         (void)madvise(first_page, size, MADV_DONTNEED);
 }
 

@@ -9,7 +9,8 @@ extern void *__dso_handle;
 
 void myco_os_at_thread_end(void (*run)(void *data), void *data)
 {
-    __cxa_thread_atexit_impl(run, data, &__dso_handle);
+    /* glibc returns 0, or aborts if it has no memory. */
+    (void)__cxa_thread_atexit_impl(run, data, &__dso_handle);
 }
 
 #else

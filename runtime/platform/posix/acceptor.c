@@ -22,15 +22,15 @@ struct myco_os_acceptor {
 
 int myco_os_socket_listen(myco_socket_t server, int backlog)
 {
-    return listen((int)server, backlog) ? -errno : 0;
+    return listen(server, backlog) ? -errno : 0;
 }
 
 int myco_os_socket_accept(myco_socket_t server, myco_socket_t *client)
 {
 #if defined(SOCK_CLOEXEC)
-    *client = accept4((int)server, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK);
+    *client = accept4(server, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK);
 #else
-    *client = accept((int)server, NULL, NULL);
+    *client = accept(server, NULL, NULL);
     if (*client >= 0) fcntl((int)*client, F_SETFD, FD_CLOEXEC);
 #endif
     if (*client >= 0) return 0;

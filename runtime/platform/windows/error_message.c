@@ -15,7 +15,8 @@ bool myco__os_fail(
         NULL, code, 0, wide, ARRAYSIZE(wide), NULL);
     while (length > 0 && wcschr(L" .\r\n", wide[length - 1])) length--;
     wide[length] = L'\0';
-    myco__os_from_wide(wide, reason, sizeof reason);
+    /* `reason` has room for any text of `wide`. */
+    (void)myco__os_from_wide(wide, reason, sizeof reason);
     snprintf(message, size, "cannot %s %s: %s (error %lu)", operation, object, reason, code);
     return false;
 }

@@ -108,7 +108,8 @@ static int remove_when_closed(const wchar_t *path)
     myco_os_random(number, sizeof number);
     wchar_t *name = wcsrchr(wcscpy(info.name, path), L'\\') + 1;
     swprintf(name, 40, DELETED_PREFIX L"%08x%08x", number[0], number[1]);
-    rename_handle(handle, FileRenameInfo, &info); /* If this fails, the file is still deleted. */
+    /* If this fails, the file is still deleted. */
+    (void)rename_handle(handle, FileRenameInfo, &info);
     CloseHandle(handle);
     return 0;
 }

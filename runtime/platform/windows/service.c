@@ -73,7 +73,7 @@ static DWORD WINAPI on_control(DWORD control, DWORD event, void *event_data, voi
     case SERVICE_CONTROL_STOP:
     case SERVICE_CONTROL_PRESHUTDOWN:
         service.is_stop_requested = true;
-        report(SERVICE_STOP_PENDING, 0);
+        (void)report(SERVICE_STOP_PENDING, 0); /* The service manager has its own timeout. */
         myco__os_deliver_request(MYCO_OS_REQUEST_STOP);
         return NO_ERROR;
     case SERVICE_CONTROL_PARAMCHANGE:
@@ -139,12 +139,12 @@ static void WINAPI service_main(DWORD argc, wchar_t **argv)
     (void)argc;
     service.handle = RegisterServiceCtrlHandlerExW(argv[0], on_control, NULL);
     if (!service.handle) ExitProcess(GetLastError());
-    report(SERVICE_START_PENDING, 0);
+    (void)report(SERVICE_START_PENDING, 0); /* The service manager has its own timeout. */
     int status =
         start_log() && enter_log_directory() ? service.run(service.data) : ERROR_CANNOT_MAKE;
     /* The manager restarts a service whose process exits without having reported its stop. */
     if (status != 0 && service.has_started && !service.is_stop_requested) myco_os_exit_now(status);
-    report(SERVICE_STOPPED, status);
+    (void)report(SERVICE_STOPPED, status); /* The service manager has its own timeout. */
 }
 
 bool myco_os_service_run(

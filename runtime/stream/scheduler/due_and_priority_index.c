@@ -189,5 +189,6 @@ bool myco_due_index_free_some(struct myco_due_index *due_index, uint32_t count)
 
 void myco_due_index_free(struct myco_due_index *due_index)
 {
-    if (due_index) myco_due_index_free_some(due_index, UINT32_MAX);
+    /* With this count, it frees everything. */
+    if (due_index) (void)myco_due_index_free_some(due_index, UINT32_MAX);
 }

@@ -142,6 +142,7 @@ static int copy_manifest(
 void myco_chain_write_manifest(
     struct myco_chain *chain, struct myco_manifest *manifest, myco_object_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct chain_task *task = myco__chain_task_new(chain, NULL, cb, data);
     struct myco_err err = {0};
     int status = check_can_write_manifest(chain, &err);
@@ -219,6 +220,7 @@ static void on_owner_read(struct chain_task *task)
 
 void myco_chain_read_owner(struct myco_chain *chain, myco_chain_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     myco__chain_read_newest_claim(myco__chain_task_new(chain, cb, NULL, data), on_owner_read);
 }
 
@@ -230,6 +232,7 @@ static void list_cluster_markers(struct chain_task *task)
 void myco_chain_claim_incarnation(
     struct myco_chain *chain, uint64_t cluster, myco_chain_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct chain_task *task = myco__chain_task_new(chain, cb, NULL, data);
     task->manifest.cluster = cluster;
     myco__chain_require_put_if_absent(task, list_cluster_markers);
@@ -238,6 +241,7 @@ void myco_chain_claim_incarnation(
 void myco_chain_claim_as_founder(struct myco_chain *chain, uint64_t cluster, uint64_t previous,
     uint64_t founder, myco_chain_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct chain_task *task = myco__chain_task_new(chain, cb, NULL, data);
     task->manifest.cluster = cluster;
     task->manifest.incarnation = previous;
@@ -265,6 +269,7 @@ static void restore_epoch_claim(struct chain_task *task)
 void myco_chain_recreate_claims(
     struct myco_chain *chain, uint64_t cluster, uint64_t incarnation, myco_object_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct myco_manifest claim = {.is_seal = true, .cluster = cluster, .incarnation = incarnation};
     struct chain_task *task = myco__chain_task_new(chain, NULL, cb, data);
     snprintf(task->key, sizeof(task->key), "cluster/%" PRIu64, incarnation);

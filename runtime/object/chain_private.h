@@ -3,6 +3,7 @@
 
 #include "base/list.h"
 #include "base/map.h"
+#include "env/completion.h"
 #include "object/chain.h"
 #include "platform/text.h"
 

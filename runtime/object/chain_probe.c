@@ -61,6 +61,7 @@ static void on_put_if_absent_verified(struct chain_task *task)
 
 void myco_chain_check_put_if_absent(struct myco_chain *chain, myco_object_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct chain_task *task = myco__chain_task_new(chain, NULL, cb, data);
     if (chain->store->put_if_absent_verified || !chain->store->ops->has_put_if_absent)
         myco__chain_finish_deferred(task, 0, "");

@@ -35,6 +35,7 @@ static void on_claim_read(struct chain_task *task)
 void myco_chain_repair_claim(
     struct myco_chain *chain, uint64_t cluster, myco_chain_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct chain_task *task = myco__chain_task_new(chain, cb, NULL, data);
     task->manifest.cluster = cluster;
     myco__chain_read_newest_claim(task, on_claim_read);

@@ -66,6 +66,7 @@ static void load_next_candidate(struct chain_task *task)
 
 void myco_chain_read_latest(struct myco_chain *chain, myco_chain_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     myco__chain_list(myco__chain_task_new(chain, cb, NULL, data), "m/", load_next_candidate);
 }
 
@@ -87,6 +88,7 @@ static void on_data_objects_listed(struct chain_task *task)
 
 void myco_chain_check_store_empty(struct myco_chain *chain, myco_object_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     myco__chain_list(myco__chain_task_new(chain, NULL, cb, data), "d/", on_data_objects_listed);
 }
 
@@ -136,7 +138,8 @@ static void load_older_manifest(struct chain_task *task)
 {
     struct myco_chain_position failed_position;
     myco_catalog_free(&task->loaded_catalog);
-    myco_manifest_key_parse(task->key, &failed_position.epoch, &failed_position.sequence);
+    /* myco_manifest_key() wrote this key. */
+    (void)myco_manifest_key_parse(task->key, &failed_position.epoch, &failed_position.sequence);
     for (size_t i = task->entry_count; i-- > 0;) {
         struct myco_chain_position listed = {task->entries[i].epoch, task->entries[i].sequence};
         if (listed.sequence == 0 || !myco_chain_position_before(listed, failed_position)) continue;
@@ -353,6 +356,7 @@ static void put_epoch_claim(struct chain_task *task)
 
 void myco_chain_take_over(struct myco_chain *chain, uint64_t epoch, myco_chain_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct chain_task *task = myco__chain_task_new(chain, cb, NULL, data);
     task->epoch = epoch;
     if (epoch == 0 || epoch < chain->epoch) {

@@ -41,8 +41,9 @@ static void free_task(struct chain_task *task)
 static void invoke_callback(
     struct chain_task *task, int status, const char *message, struct myco_manifest *manifest)
 {
-    if (task->manifest_cb != NULL) task->manifest_cb(status, message, manifest, task->data);
-    if (task->status_cb != NULL) task->status_cb(status, message, task->data);
+    if (task->manifest_cb != NULL)
+        MYCO_COMPLETE(task->manifest_cb, task->data, status, message, manifest);
+    if (task->status_cb != NULL) MYCO_COMPLETE(task->status_cb, task->data, status, message);
 }
 
 /* Unlinks the task before its callback runs, because the callback may free the chain. */

@@ -235,7 +235,7 @@ static const struct myco_cipher_key *parse_header(
 {
     uint64_t key_id = 0;
     memcpy(request->header, bytes.data, HEADER_SIZE);
-    myco_object_is_encrypted(bytes, &key_id);
+    (void)myco_object_is_encrypted(bytes, &key_id); /* The callers have checked that. */
     const struct myco_cipher_key *key = find_key_by_id(request->store, key_id);
     if (request->header[4] != FORMAT_VERSION)
         fail_get(request, MYCO_EVERSION, "the object is encrypted in unknown format %u",

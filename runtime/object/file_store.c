@@ -1,5 +1,6 @@
 /* The `file:` object store, which stores each object as a file in a directory. */
 #include "base/mem.h"
+#include "env/completion.h"
 #include "object/object.h"
 
 #define KEY_SIZE_MAX 1024
@@ -72,11 +73,12 @@ static void invoke_callback(struct file_request *request, int status, struct myc
     request->cb = NULL;
     request->get_cb = NULL;
     request->list_cb = NULL;
-    if (request_copy.cb != NULL) request_copy.cb(status, message, request_copy.data);
+    if (request_copy.cb != NULL) MYCO_COMPLETE(request_copy.cb, request_copy.data, status, message);
     if (request_copy.get_cb != NULL)
-        request_copy.get_cb(status, message, bytes != NULL ? bytes : &empty_buf, request_copy.data);
+        MYCO_COMPLETE(request_copy.get_cb, request_copy.data, status, message,
+            bytes != NULL ? bytes : &empty_buf);
     if (request_copy.list_cb != NULL)
-        request_copy.list_cb(status, message, infos, info_count, request_copy.data);
+        MYCO_COMPLETE(request_copy.list_cb, request_copy.data, status, message, infos, info_count);
 }
 
 static void free_request(struct file_request *request)
@@ -161,6 +163,7 @@ static int to_disk_flags(int flags)
 static void file_put(struct myco_object_store *base, const char *key, struct myco_slice bytes,
     int flags, myco_object_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct file_request *request = new_put_request(base, key, flags, cb, data);
     struct myco_disk *disk = as_file_store(base)->disk;
     if (request->has_invalid_key) return;
@@ -170,6 +173,7 @@ static void file_put(struct myco_object_store *base, const char *key, struct myc
 static void file_put_buf(struct myco_object_store *base, const char *key, struct myco_buf *bytes,
     int flags, myco_object_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct file_request *request = new_put_request(base, key, flags, cb, data);
     if (request->has_invalid_key)
         myco_buf_free(bytes);
@@ -181,6 +185,7 @@ static void file_put_buf(struct myco_object_store *base, const char *key, struct
 static void file_get(struct myco_object_store *base, const char *key, uint64_t offset,
     uint64_t size, myco_object_get_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct file_request *request = new_request(base, key, data);
     struct myco_disk *disk = as_file_store(base)->disk;
     request->get_cb = cb;
@@ -191,6 +196,7 @@ static void file_get(struct myco_object_store *base, const char *key, uint64_t o
 static void file_list(
     struct myco_object_store *base, const char *prefix, myco_object_list_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct file_request *request = new_request(base, NULL, data);
     struct myco_disk *disk = as_file_store(base)->disk;
     request->list_cb = cb;
@@ -199,6 +205,7 @@ static void file_list(
 
 static void file_del(struct myco_object_store *base, const char *key, myco_object_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct file_request *request = new_request(base, key, data);
     struct myco_disk *disk = as_file_store(base)->disk;
     request->cb = cb;

@@ -382,6 +382,7 @@ static void delete_next_batch(struct chain_task *task)
 void myco_chain_sweep(struct myco_chain *chain, const struct myco_object_info *infos, size_t count,
     const struct myco_sweep_options *options, myco_object_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct chain_task *task = myco__chain_task_new(chain, NULL, cb, data);
     struct prune_sweep sweep = {.chain = chain, .task = task};
     if (chain->pruning || chain->is_fenced || !myco_chain_last_committed(chain)) {

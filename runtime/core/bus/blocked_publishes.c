@@ -1,7 +1,14 @@
 /* Publishing with backpressure. If a subscriber blocks or a connection is congested, a message
  * waits in its subject's queue until the bus reports free capacity or its deadline passes. Later
  * messages on that subject join the queue, which preserves their order. Other subjects do not
- * wait. */
+ * wait.
+ *
+ * A message is *forwarded* if a stream has stored it, or a committed write has produced it. It waits
+ * like any other, but its publish can no longer fail. At its deadline, it is therefore forced on
+ * the subscribers (MYCO_BUS_FORCED). That happens earlier if the copies of forwarded messages use
+ * too much memory. Any other error is reported to the subscribers as a gap. */
+#include "base/assert.h"
+#include "base/fixed_sizeof.h"
 #include "core/bus/bus.h"
 #include "core/bus/bus_internal.h"
 #include "core/common/closing.h"
@@ -10,15 +17,21 @@
 #include "stream/pubsub/bus.h"
 
 #define TIMEOUT_CHECK_MS 50
+#define COPIED_BYTES_MAX (16 * 1024 * 1024)
 
 static unsigned flags_of(const struct myco_pending_publish *pending)
 {
-    return pending->is_relayed ? CORE_PUBLISH_RELAYED : 0;
+    return pending->is_relayed ? MYCO_BUS_RELAYED : 0;
 }
 
 static void finish_publish(struct myco_pending_publish *pending, int status, const char *message)
 {
     myco_list_remove(&pending->link);
+    if (status && pending->is_forwarded) {
+        core_publish_report_loss(pending->core, &pending->msg, status);
+        status = 0;
+        message = "";
+    }
     pending->on_done(pending, status, message);
 }
 
@@ -35,8 +48,7 @@ static bool try_publish(struct myco_core *core, unsigned flags, const struct myc
 {
     *status = core_check_subjects(core, msg, err);
     if (*status) return true;
-    if (!(flags & CORE_PUBLISH_RELAYED) && core_stream_id_for_subject(core, msg->subject))
-        return false;
+    if (!(flags & MYCO_BUS_RELAYED) && core_stream_id_for_subject(core, msg->subject)) return false;
     if (core_subject_queue(core, msg)) return false;
     *status = core_publish_message(core, flags, msg, receivers, err);
     return *status != MYCO_EFULL;
@@ -45,19 +57,23 @@ static bool try_publish(struct myco_core *core, unsigned flags, const struct myc
 bool myco_core_publish_now(struct myco_core *core, const struct myco_msg *msg, size_t *receivers,
     int *status, struct myco_err *err)
 {
-    return try_publish(core, CORE_PUBLISH_NOW, msg, receivers, status, err);
+    return try_publish(core, MYCO_BUS_NOW, msg, receivers, status, err);
 }
 
 bool myco_core_relay_now(struct myco_core *core, const struct myco_msg *msg, size_t *receivers,
     int *status, struct myco_err *err)
 {
-    return try_publish(core, CORE_PUBLISH_NOW | CORE_PUBLISH_RELAYED, msg, receivers, status, err);
+    return try_publish(core, MYCO_BUS_NOW | MYCO_BUS_RELAYED, msg, receivers, status, err);
 }
 
-void myco_core_publish_enqueue(struct myco_core *core, struct myco_pending_publish *pending)
+static bool has_too_many_copies(const struct myco_core *core)
 {
-    myco_list_init(&pending->link);
-    if (!pending->is_relayed && core_stream_store_and_publish(core, pending)) return;
+    return core->messages->copied_bytes > COPIED_BYTES_MAX;
+}
+
+static void add_to_queue(struct myco_core *core, struct myco_pending_publish *pending)
+{
+    struct myco_timer *timer = &core->messages->blocked_publish_timer;
     struct myco_list *queue = core_subject_queue(core, &pending->msg);
     if (!queue) {
         queue = myco_alloc(sizeof *queue);
@@ -66,8 +82,39 @@ void myco_core_publish_enqueue(struct myco_core *core, struct myco_pending_publi
     }
     pending->deadline_ms = myco_now_ms(core->env) + core->options.timeout_ms;
     myco_list_append(queue, &pending->link);
-    if (!myco_timer_active(&core->messages->blocked_publish_timer))
-        myco_timer_start(&core->messages->blocked_publish_timer, TIMEOUT_CHECK_MS, 0);
+    if (has_too_many_copies(core))
+        myco_timer_start(timer, 0, 0);
+    else if (!myco_timer_active(timer))
+        myco_timer_start(timer, TIMEOUT_CHECK_MS, 0);
+}
+
+/* A message is stored before it is published, so that no subscriber acts on a message that is then
+ * lost. */
+static void on_stored(const struct myco_result *result, void *data)
+{
+    struct myco_pending_publish *pending = data;
+    int status = result->status;
+    pending->offset = result->version;
+    pending->partition = (uint32_t)result->count;
+    if (!status) pending->is_relayed = pending->is_forwarded = true;
+    if (status || try_publish(pending->core, flags_of(pending), &pending->msg, NULL, &status, NULL))
+        finish_publish(pending, status, result->message);
+    else
+        add_to_queue(pending->core, pending);
+}
+
+void myco_core_publish_enqueue(struct myco_core *core, struct myco_pending_publish *pending)
+{
+    myco_list_init(&pending->link);
+    pending->core = core;
+    if (pending->is_relayed || !core_stream_store_message(core, &pending->msg, on_stored, pending))
+        add_to_queue(core, pending);
+}
+
+static void on_refused(const struct myco_result *result, void *data)
+{
+    struct myco_pending_publish *pending = data;
+    pending->on_done(pending, result->status, result->message);
 }
 
 /* Publishes a message, or queues it under backpressure. Subscribers receive it in a later loop
@@ -76,36 +123,60 @@ void myco_core_publish_or_enqueue(struct myco_core *core, struct myco_pending_pu
 {
     struct myco_err err = {0};
     int status;
-    if (try_publish(core, flags_of(pending), &pending->msg, NULL, &status, &err))
-        pending->on_done(pending, status, err.message);
-    else
+    if (!try_publish(core, flags_of(pending), &pending->msg, NULL, &status, &err))
         myco_core_publish_enqueue(core, pending);
+    else if (status)
+        core_fail_later(core, status, err.message, on_refused, pending);
+    else
+        pending->on_done(pending, 0, ""); /* A successful publish completes inline. */
 }
 
-struct pending_message {
-    struct myco_pending_publish publishing;
+struct copied_message {
+    struct myco_pending_publish pending;
     char bytes[];
 };
 
-/* Ignores failures: delivery is at most once, and the bus already counts dropped messages. */
-static void on_published(struct myco_pending_publish *publishing, int status, const char *message)
+static size_t copy_size(const struct myco_msg *msg)
 {
-    (void)status, (void)message;
-    myco_free(MYCO_CONTAINER(publishing, struct pending_message, publishing));
+    return MYCO_FIXED_SIZEOF(struct copied_message, 176) + myco_msg_size(msg);
+}
+
+static void free_copy(struct myco_pending_publish *pending, int status, const char *message)
+{
+    (void)message;
+    MYCO_ASSERT(status == 0); /* A forwarded message does not fail. */
+    pending->core->messages->copied_bytes -= copy_size(&pending->msg);
+    myco_free(MYCO_CONTAINER(pending, struct copied_message, pending));
+}
+
+/* Forwards a message for which no publisher waits. Copies it only if it has to wait. */
+static void forward_message(struct myco_core *core, unsigned flags, const struct myco_msg *msg)
+{
+    int status;
+    if (try_publish(core, flags, msg, NULL, &status, NULL)) {
+        if (status) core_publish_report_loss(core, msg, status);
+        return;
+    }
+    struct copied_message *copy = myco_try_alloc(sizeof *copy + myco_msg_size(msg));
+    if (!copy) {
+        core_publish_report_loss(core, msg, MYCO_ENOMEM);
+        return;
+    }
+    copy->pending = (struct myco_pending_publish){
+        .on_done = free_copy, .is_forwarded = true, .is_relayed = flags & MYCO_BUS_RELAYED};
+    myco_msg_copy(&copy->pending.msg, msg, copy->bytes);
+    core->messages->copied_bytes += copy_size(msg);
+    myco_core_publish_enqueue(core, &copy->pending);
 }
 
 void core_publish_committed(struct myco_core *core, const struct myco_msg *msg)
 {
-    struct pending_message *pending = myco_try_alloc(sizeof *pending + myco_msg_size(msg));
-    if (!pending) {
-        MYCO_WARN(core->env->log, "cytoplasm", "dropped a message: out of memory", "bytes=%zu",
-            msg->data.size);
-        return;
-    }
-    *pending = (struct pending_message){0};
-    myco_msg_copy(&pending->publishing.msg, msg, pending->bytes);
-    pending->publishing.on_done = on_published;
-    myco_core_publish_or_enqueue(core, &pending->publishing);
+    forward_message(core, 0, msg);
+}
+
+void core_publish_stored(struct myco_core *core, const struct myco_msg *msg)
+{
+    forward_message(core, MYCO_BUS_RELAYED, msg);
 }
 
 static void retry_blocked_publishes(struct myco_core *core, struct myco_list *queue)
@@ -129,17 +200,28 @@ void core_publish_on_capacity_available(void *data)
     }
 }
 
-/* Fails the messages whose deadline is at or before `until_ms`. They are at the head of each queue,
- * because all messages have the same timeout. */
-static void fail_publishes(
-    struct myco_core *core, uint64_t until_ms, int status, const char *message)
+static int force_publish(struct myco_core *core, const struct myco_pending_publish *pending)
+{
+    return core_publish_message(
+        core, flags_of(pending) | MYCO_BUS_FORCED, &pending->msg, NULL, NULL);
+}
+
+/* Fails or forces the messages whose deadline is at or before `until_ms`. They are at the head of
+ * each queue, because all messages have the same timeout. */
+static void end_waits(struct myco_core *core, uint64_t until_ms, int status, const char *message)
 {
     MYCO_MAP_EACH_PAIR (struct myco_list, queue, key, &core->publish_queues) {
-        while (!myco_list_empty(queue)) {
+        for (struct myco_list *last_kept = queue; last_kept->next != queue;) {
             struct myco_pending_publish *next =
-                MYCO_CONTAINER(queue->next, struct myco_pending_publish, link);
-            if (next->deadline_ms > until_ms) break;
-            finish_publish(next, status, message);
+                MYCO_CONTAINER(last_kept->next, struct myco_pending_publish, link);
+            bool is_due = next->deadline_ms <= until_ms;
+            if (!is_due && !has_too_many_copies(core)) break;
+            if (next->is_forwarded)
+                finish_publish(next, force_publish(core, next), "");
+            else if (is_due)
+                finish_publish(next, status, message);
+            else
+                last_kept = &next->link;
         }
         free_queue_if_empty(core, key, queue);
     }
@@ -148,10 +230,19 @@ static void fail_publishes(
 static void expire_publishes(void *data)
 {
     struct myco_core *core = data;
-    fail_publishes(core, myco_now_ms(core->env), MYCO_ETIMEDOUT,
+    /* No event reports that a send queue, or the queue of local deliveries, has drained. */
+    core_publish_on_capacity_available(core);
+    end_waits(core, myco_now_ms(core->env), MYCO_ETIMEDOUT,
         "timed out waiting for space in a subscriber's buffer");
     if (core->publish_queues.count)
         myco_timer_start(&core->messages->blocked_publish_timer, TIMEOUT_CHECK_MS, 0);
+}
+
+void core_publish_abandon_forwarded(struct myco_core *core)
+{
+    MYCO_MAP_EACH (struct myco_list, queue, &core->publish_queues)
+        MYCO_LIST_EACH_OF (const struct myco_pending_publish, pending, queue, link)
+            if (pending->is_forwarded) core_publish_report_loss(core, &pending->msg, MYCO_ECLOSED);
 }
 
 void core_publish_backpressure_open(struct myco_core *core)
@@ -163,6 +254,6 @@ void core_publish_backpressure_close(struct myco_core *core)
 {
     struct myco_result closed = core_closing_result(core);
     myco_timer_stop(&core->messages->blocked_publish_timer);
-    fail_publishes(core, UINT64_MAX, closed.status, closed.message);
+    end_waits(core, UINT64_MAX, closed.status, closed.message);
     myco_map_free(&core->publish_queues);
 }

@@ -20,6 +20,7 @@ void core_topics_pack_status(struct myco_core *core, struct msgpack_packer *pack
 
 struct myco_bus *myco_core_bus(struct myco_core *core);
 
+/* Publishes a message, and waits if necessary. A success without a wait completes inline. */
 void myco_core_publish_or_enqueue(struct myco_core *core, struct myco_pending_publish *pending);
 /* Publishes without waiting. Only for calls that originate on the loop: local subscribers receive
  * the caller's bytes before this returns. Returns false, having delivered nothing, if it would have
@@ -32,6 +33,9 @@ bool myco_core_relay_now(struct myco_core *core, const struct myco_msg *msg, siz
     int *status, struct myco_err *err);
 /* Queues a message for which myco_core_publish_now() returned false. */
 void myco_core_publish_enqueue(struct myco_core *core, struct myco_pending_publish *pending);
+/* Forwards a message that a stream has stored. If it has to wait for a subscriber, it is copied.
+ * Subscribers that miss it get a gap. */
+void core_publish_stored(struct myco_core *core, const struct myco_msg *msg);
 
 struct myco_core_request {
     struct myco_slice subject, data, headers; /* borrowed for the call */

@@ -9,6 +9,7 @@ struct core_messaging_state {
     uint64_t next_inbox_number;
     struct myco_bus_sub *inbox_sub;
     struct myco_timer blocked_publish_timer;
+    size_t copied_bytes;          /* The copies of forwarded messages that wait. */
     struct myco_map queue_groups; /* name hash → struct core_queue_group */
     struct myco_deferred queue_groups_refresh;
     struct core_topics_rollout *topics; /* The `topics` policy result being applied. */
@@ -39,12 +40,15 @@ void core_topics_policy_tick(struct myco_core *core);
 void core_publish_backpressure_open(struct myco_core *core);
 void core_publish_backpressure_close(struct myco_core *core);
 void core_publish_on_capacity_available(void *core);
+/* Reports the waiting forwarded messages as lost, before another core takes over the bus. */
+void core_publish_abandon_forwarded(struct myco_core *core);
 
 /* The subscription that receives replies to this node's requests (request_reply.c). */
 
 void core_reply_inbox_close(struct myco_core *core);
 void core_inbox_on_no_responders(struct myco_slice reply, void *core);
-/* Publishes a copy of a message that a committed write has produced. */
+/* Like core_publish_stored(), for a message that a committed write has produced. A stream that has
+ * its subject stores it first. */
 void core_publish_committed(struct myco_core *core, const struct myco_msg *msg);
 
 /* These take over the host's handles from a core that is being replaced. */

@@ -36,7 +36,7 @@ static void finish_request(struct inbox_request *request, struct myco_result *re
     myco_timer_stop(&request->timeout_timer);
     myco_defer_cancel(&request->deferred);
     result->count = request->reply_count;
-    request->on_done(result, request->data);
+    MYCO_COMPLETE(request->on_done, request->data, result);
     myco_free(request);
 }
 
@@ -208,6 +208,7 @@ static int publish_request(struct inbox_request *request, const struct myco_core
 
 void myco_core_request(struct myco_core *core, const struct myco_core_request *params)
 {
+    MYCO_STARTS(params->on_done, params->cb_data);
     struct inbox_request *request = myco_alloc(sizeof *request);
     request->core = core;
     request->request_id = ++core->messages->next_inbox_number;

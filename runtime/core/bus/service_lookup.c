@@ -82,7 +82,8 @@ static bool offer_matches(const struct service_lookup *lookup, const struct myco
 }
 
 /* Returns the new credit. One of 0 is not stored, so a service with one instance leaves nothing. */
-static int64_t add_service_credit(struct myco_core *core, struct myco_slice key, int64_t change)
+MYCO_OPTIONAL_RESULT static int64_t add_service_credit(
+    struct myco_core *core, struct myco_slice key, int64_t change)
 {
     struct myco_map *credits = &core->messages->service_credits;
     uint64_t hash = myco_hash(key.data, key.size);
@@ -150,10 +151,16 @@ static void on_service_instances_page(const struct myco_page *page, void *data)
         myco_buf_bytes(&out, offers[i].value.data, offers[i].value.size);
     myco_result_set_value(&result, &out);
     result.count = offer_count;
-    lookup->cb(&result, lookup->data);
+    MYCO_COMPLETE(lookup->cb, lookup->data, &result);
     myco_buf_free(&out);
     myco_free(offers);
     myco_free(lookup);
+}
+
+static void on_no_services(const struct myco_result *result, void *lookup)
+{
+    struct myco_page empty_page = {.status = result->status, .message = result->message};
+    on_service_instances_page(&empty_page, lookup);
 }
 
 static void start_lookup(struct myco_core *core, const char *name, const char *tag,
@@ -170,13 +177,12 @@ static void start_lookup(struct myco_core *core, const char *name, const char *t
     if (*name) snprintf(prefix, sizeof prefix, "%.63s/", name);
     const struct myco_septum_record *septum =
         myco_state_septum_named(core->state, CORE_SERVICES_SEPTUM);
-    static const struct myco_page empty_page = {.message = ""};
     struct myco_scan_options options = {
         .prefix = myco_str(prefix), .limit = SERVICE_OFFERS_MAX, .timeout_ms = timeout_ms};
     if (septum)
         myco_core_scan(core, septum->id, &options, on_service_instances_page, lookup);
     else
-        on_service_instances_page(&empty_page, lookup);
+        core_complete_later(core, &(struct myco_result){.message = ""}, on_no_services, lookup);
 }
 
 void core_services_lookup(struct myco_core *core, const char *name, const char *tag,
@@ -206,7 +212,7 @@ static void on_poll_result(const struct myco_result *result, void *data)
         has_changed) { /* Errors are ignored, because the next poll retries. */
         watch->has_notified = true;
         watch->notified_hash = hash;
-        watch->cb(result, watch->data);
+        MYCO_COMPLETE(watch->cb, watch->data, result);
     }
     watch->is_polling = false;
     if (watch->is_closed) myco_free(watch);
@@ -224,6 +230,7 @@ static void poll_services(void *data)
 struct core_service_watch *core_service_watch(
     struct myco_core *core, const char *name, const char *tag, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct core_service_watch *watch = myco_alloc(sizeof *watch);
     watch->core = core;
     watch->cb = cb;

@@ -240,8 +240,8 @@ static int check_stream_matches_topic(
             topic->subjects);
     else
         return 0;
-    check_topic(topics, topic, err); /* Overwrites `err` if the stream can never be changed. */
-    return myco_err_code(err);
+    int rc = check_topic(topics, topic, err); /* Fails if the stream can never be changed. */
+    return rc ? rc : myco_err_code(err);
 }
 
 void core_topics_pack_status(struct myco_core *core, struct msgpack_packer *pack)

@@ -70,12 +70,9 @@ int core_publish_message(struct myco_core *core, unsigned flags, const struct my
 {
     int rc = check_headers_and_fence_supported(core, msg, err);
     if (rc) return rc;
-    if (flags & CORE_PUBLISH_RELAYED && myco_state_feature(core->state, MYCO_FEATURE_WIDE_SUBJECTS))
-        rc = myco_bus_relay(core->bus, msg, flags & CORE_PUBLISH_NOW, receivers, err);
-    else if (flags & CORE_PUBLISH_NOW)
-        rc = myco_bus_publish_now(core->bus, msg, receivers, err);
-    else
-        rc = myco_bus_publish_message(core->bus, msg, receivers, err);
+    if (flags & MYCO_BUS_RELAYED && !myco_state_feature(core->state, MYCO_FEATURE_WIDE_SUBJECTS))
+        flags &= ~(unsigned)MYCO_BUS_RELAYED;
+    rc = myco_bus_publish_with(core->bus, msg, flags, receivers, err);
     if (rc == MYCO_EFENCED) MYCO_METRIC_ADD(core->env->metrics, FENCED, 1);
     return rc;
 }
@@ -88,4 +85,18 @@ int myco_core_publish(
             "other publishers are already waiting for buffer space on this subject; retry later");
     int rc = core_check_subjects(core, msg, err);
     return rc ? rc : core_publish_message(core, 0, msg, receivers, err);
+}
+
+void core_publish_report_loss(struct myco_core *core, const struct myco_msg *msg, int status)
+{
+    if (status == MYCO_EFENCED) return; /* Subscribers must not get this message. */
+    MYCO_DEBUG(core->env->log, "cytoplasm", "cannot forward a message to its subscribers",
+        "error=\"%s\"", myco_strerror(status));
+    myco_bus_report_loss(core->bus, msg->subject);
+}
+
+void core_publish_notice(struct myco_core *core, unsigned flags, const struct myco_msg *msg)
+{
+    int rc = core_publish_message(core, flags | MYCO_BUS_FORCED, msg, NULL, NULL);
+    if (rc) core_publish_report_loss(core, msg, rc);
 }

@@ -20,21 +20,28 @@ uint64_t core_subject_hash(struct myco_slice subject); /* The key in core->publi
 /* Returns the messages that wait for buffer space on the message's subject, or NULL. */
 struct myco_list *core_subject_queue(const struct myco_core *core, const struct myco_msg *msg);
 
-/* See myco_core_publish_now() and myco_core_relay_now(). */
-enum { CORE_PUBLISH_NOW = 1, CORE_PUBLISH_RELAYED = 2 };
-/* Publishes a message whose subjects are checked, ahead of any that wait. */
+/* Publishes a message whose subjects are checked, ahead of any that wait. `flags` are those of
+ * myco_bus_publish_with(). */
 int core_publish_message(struct myco_core *core, unsigned flags, const struct myco_msg *msg,
     size_t *receivers, struct myco_err *err);
 /* Like myco_bus_publish_message(). Can also fail with EVERSION; see myco_publish_with(). */
 int myco_core_publish(
     struct myco_core *core, const struct myco_msg *msg, size_t *receivers, struct myco_err *err);
 
+/* Tells the subscribers of a message that it was lost, because publishing it failed with `status`. */
+void core_publish_report_loss(struct myco_core *core, const struct myco_msg *msg, int status);
+/* Publishes a notice of the core itself, which has no publisher that could wait or retry. Adds
+ * MYCO_BUS_FORCED to `flags`, and reports a failure as a gap. */
+void core_publish_notice(struct myco_core *core, unsigned flags, const struct myco_msg *msg);
+
 /* A message that may wait for buffer space, for at most the node's default timeout. */
 struct myco_pending_publish {
     struct myco_msg msg; /* Its bytes must stay valid until on_done(). */
-    /* Called once, possibly before the publishing call returns. */
+    /* Called once. Only a successful publish can complete inline, before the call returns. */
     void (*on_done)(struct myco_pending_publish *pending, int status, const char *message);
     struct myco_list link; /* private */
+    struct myco_core *core;
+    bool is_forwarded; /* It can no longer fail. See blocked_publishes.c. */
     uint64_t deadline_ms;
     uint64_t offset; /* On completion: the offset in the stream that stored it, or 0. */
     uint32_t partition;

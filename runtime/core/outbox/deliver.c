@@ -5,8 +5,8 @@
 
 #include "base/assert.h"
 #include "base/parse_units.h"
+#include "core/bus/bus.h"
 #include "core/client/op.h"
-#include "core/common/publish.h"
 #include "core/object_store/uploads.h"
 #include "core/outbox/lanes.h"
 #include "core/outbox/outbox.h"
@@ -22,21 +22,27 @@ static struct core_outbox_entry *entry_at(const struct myco_list *link)
     return MYCO_CONTAINER(link, struct core_outbox_entry, link);
 }
 
-/* Publishes the newly stored messages to subscribers, which receive each at most once. */
+/* Publishes the newly stored messages to subscribers, which receive each at most once. If an earlier
+ * delivery stored a message, another primary may have published it, so subscribers get a gap. */
 static void publish_to_subscribers(const struct core_lane *lane, uint64_t previous_mark)
 {
+    struct myco_core *core = lane->outbox->replica->core;
     const struct myco_list *link = lane->entries.next;
     for (uint32_t i = 0; i < lane->entries_in_flight; i++, link = link->next) {
+        struct core_outbox_entry *entry = entry_at(link);
         struct core_outbox_value value;
         char id[MYCO_MESSAGE_ID_SIZE_MAX + 1] = "";
-        if (entry_at(link)->version <= previous_mark) continue;
-        if (!core_outbox_read(lane->outbox, entry_at(link), &value)) continue;
+        if (entry->is_forwarded || !core_outbox_read(lane->outbox, entry, &value)) continue;
+        entry->is_forwarded = true;
         if (value.item.id.size < sizeof id) memcpy(id, value.item.id.data, value.item.id.size);
         struct myco_msg msg = {.subject = value.item.name,
             .data = value.item.data,
             .headers = value.item.headers,
             .id = *id ? id : NULL};
-        myco_core_publish(lane->outbox->replica->core, &msg, NULL, NULL);
+        if (entry->version > previous_mark)
+            core_publish_stored(core, &msg);
+        else
+            core_publish_report_loss(core, &msg, MYCO_EUNKNOWN);
     }
 }
 
@@ -86,7 +92,7 @@ static void on_delivered(const struct myco_result *result, void *data)
     }
     MYCO_METRIC_ADD(replica->core->env->metrics, OUTBOX_DELIVERED, lane->entries_in_flight);
     lane->last_progress_ms = myco_now_ms(replica->core->env);
-    lane->window_entries = (uint32_t)min_u64(2 * lane->window_entries, CORE_OUTBOX_ITEMS_MAX);
+    lane->window_entries = min_u32(2 * lane->window_entries, CORE_OUTBOX_ITEMS_MAX);
     lane->has_rejected_transaction = false;
     lane->error[0] = 0;
     core_lane_remove_first(lane, lane->entries_in_flight);
@@ -149,6 +155,16 @@ static uint64_t compute_delivered_floor(const struct core_outbox *outbox)
     return lowest_version - 1;
 }
 
+/* Returns true if earlier messages on the next entry's subject still wait for a subscriber. */
+static bool waits_for_subscriber(const struct core_lane *lane)
+{
+    struct myco_core *core = lane->outbox->replica->core;
+    struct core_outbox_value value;
+    return lane->kind == CORE_OUTBOX_MESSAGE && core->publish_queues.count &&
+           core_outbox_read(lane->outbox, core_lane_first(lane), &value) &&
+           core_subject_queue(core, &(struct myco_msg){.subject = value.item.name});
+}
+
 /* Sends each target's next entries. At level=object, an entry is sent only after it is backed up,
  * and removed only after the target's copy is backed up, so every restore point is consistent. */
 static void start_deliveries(void *data)
@@ -169,6 +185,10 @@ static void start_deliveries(void *data)
         if (!lane->target_septum && lane->kind != CORE_OUTBOX_MESSAGE)
             core_timed_create_septum(core);
         if (!lane->target_septum || lane->op || now_ms < lane->retry_at_ms) continue;
+        if (waits_for_subscriber(lane)) {
+            myco_text_copy(lane->error, sizeof lane->error, "a subscriber's buffer is full");
+            continue;
+        }
         lane->entries_in_flight = count_deliverable(lane, min_u64(version_max, applied_offset));
         if (lane->entries_in_flight) {
             send_delivery(lane, is_object_level, version_floor);

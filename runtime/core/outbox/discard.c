@@ -74,13 +74,14 @@ static void on_discarded(const struct myco_result *result, void *data)
     request->count += result->count;
     if (--request->shards_left) return;
     struct myco_result total = {err->code, err->message, .count = request->count};
-    request->cb(&total, request->data);
+    MYCO_COMPLETE(request->cb, request->data, &total);
     myco_free(request);
 }
 
 void core_outbox_discard(struct myco_core *core, uint64_t septum, bool is_queue, const char *name,
     myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     const struct myco_septum_record *record = myco_state_visible_septum(core->state, septum);
     uint32_t shard_count = record ? record->options.shard_count : 1; /* No septum: one op fails. */
     struct discard_request *request = myco_alloc(sizeof *request);

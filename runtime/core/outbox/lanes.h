@@ -30,6 +30,7 @@ struct core_outbox_entry {
     uint64_t time_ms;
     size_t size;
     uint8_t key[CORE_OUTBOX_KEY_SIZE];
+    bool is_forwarded; /* Subscribers were sent its message, or a gap. */
 };
 
 struct core_lane {

@@ -153,7 +153,8 @@ static void touch_read_keys(struct core_replica *replica, const struct transacti
 {
     for (uint32_t i = 0; i < transaction->count && !transaction->is_aborted; i++)
         if (transaction->steps[i].version && !transaction->steps[i].outcome.must_log_write)
-            core_limits_record_key_access(replica, transaction->changes[i].key);
+            /* No table item is held here. */
+            (void)core_limits_record_key_access(replica, transaction->changes[i].key);
 }
 
 int core_serve_transaction(struct core_replica *replica, const struct core_request *request,

@@ -66,6 +66,7 @@ void myco_core_send_schedule_request(struct myco_core *core, struct myco_slice r
     const struct myco_timed_request *request, unsigned timeout_ms, const struct myco_fence *fence,
     myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct core_op *op = core_op_new(core, MYCO_REQUEST_TIMED, 0, timeout_ms, cb, data);
     op->is_write = !myco_timed_request_is_query(request);
     /* The verbs from TAKE on are a worker's requests. */
@@ -101,7 +102,7 @@ static void finish_listing(struct list_request *listing, const struct myco_resul
     struct myco_result merged_result = *result;
     myco_result_set_value(&merged_result, &packed_array);
     merged_result.count = listing->count;
-    listing->cb(&merged_result, listing->data);
+    MYCO_COMPLETE(listing->cb, listing->data, &merged_result);
     myco_buf_free(&packed_array);
     myco_buf_free(&listing->request);
     myco_buf_free(&listing->packed_items);
@@ -145,6 +146,7 @@ static void query_next_shard(struct list_request *listing)
 void myco_core_timed_list(struct myco_core *core, const struct myco_timed_request *request,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct list_request *listing = myco_alloc(sizeof *listing);
     struct myco_timed_request capped_request = *request;
     if (!capped_request.list_limit || capped_request.list_limit > CORE_TIMED_LISTED_ITEMS_MAX)

@@ -42,7 +42,7 @@ static void log_due_outcome(struct core_replica *replica, struct myco_slice key,
         MYCO_WARN(replica->core->env->log, "cytoplasm", "cannot compute the next run of a schedule",
             "key=%.*s error=\"%s\"", (int)key.size, (const char *)key.data, outcome->err.message);
     /* If this write fails, the item stays due and is retried. */
-    if (!record.failed) core_log_write(replica->core, replica, &write, &token);
+    if (!record.failed) (void)core_log_write(replica->core, replica, &write, &token);
     myco_buf_free(&record);
     core_timed_on_logged(replica, key);
 }
@@ -62,7 +62,7 @@ static void on_item_fired(int status, void *data)
     if (status == 0 && core_serve_acquire(core, firing->septum, firing->shard, &replica) == 0 &&
         core_timed_read_latest(replica, key, &item, &timed_record) &&
         item.version == firing->version) {
-        core_timed_items_are_loaded(replica); /* Creates the index if necessary. */
+        (void)core_timed_items_are_loaded(replica); /* Creates the index, which may be partial. */
         struct myco_timed_context context = core_timed_make_context(replica);
         /* Use the time when it fired. The current time would skip any run that became due since. */
         context.now_ms = firing->now_ms;

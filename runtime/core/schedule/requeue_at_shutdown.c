@@ -108,7 +108,7 @@ static void on_job_operation_result(const struct myco_result *result, void *data
         record_taken_job(operation->core, result->value);
     attempts->operations_in_flight--;
     if (attempts->on_returned) myco_timer_start(&attempts->step_timer, 0, 0);
-    operation->cb(result, operation->data);
+    MYCO_COMPLETE(operation->cb, operation->data, result);
     myco_free(operation);
 }
 

@@ -190,7 +190,7 @@ static void on_added(const struct myco_result *result, void *data)
     struct pending_schedule_add *pending = data;
     struct myco_result reply = *result;
     if (!result->status) reply.value = myco_str(pending->id);
-    pending->cb(&reply, pending->data);
+    MYCO_COMPLETE(pending->cb, pending->data, &reply);
     myco_free(pending);
 }
 
@@ -208,7 +208,7 @@ static void on_cancelled(const struct myco_result *result, void *data)
     struct cancel_request *cancellation = data;
     if (!result->status && result->count)
         core_timed_announce_cancellation(cancellation->core, cancellation->queue, cancellation->id);
-    cancellation->cb(result, cancellation->data);
+    MYCO_COMPLETE(cancellation->cb, cancellation->data, result);
     myco_free(cancellation);
 }
 
@@ -303,7 +303,7 @@ static void send_operation(struct myco_core *core, const struct myco_schedule *r
         core_schedule_encode_record(request, &record);
         if (record.failed) {
             myco_buf_free(&record);
-            core_call_back_with_error(MYCO_ENOMEM, "out of memory for the payload", cb, data);
+            core_fail_later(core, MYCO_ENOMEM, "out of memory for the payload", cb, data);
             return;
         }
         shard_request.record = myco_buf_as_slice(&record);

@@ -38,7 +38,7 @@ extern const struct core_retry_rule core_timed_retry_rule;
 void core_timed_create_septum(struct myco_core *core);
 
 /* Returns the jobs that this node's workers are running to their queues, then calls done(core),
- * immediately if there are none. If the queues are unavailable, it gives up after two seconds, and
+ * inline if there are none. If the queues are unavailable, it gives up after two seconds, and
  * the jobs time out as usual. */
 void core_attempts_release_all(struct myco_core *core, void (*done)(void *core));
 void core_attempts_add_work(struct myco_core *core, struct core_pending_work *work);

@@ -4,6 +4,7 @@
 
 #include "base/hash.h"
 #include "base/system_files.h"
+#include "core/common/publish.h"
 #include "core/schedule/schedule_internal.h"
 #include "core/serve/serve.h"
 #include "core/serve/table_scan.h"
@@ -42,7 +43,9 @@ static void free_retired_index_step(void *data)
 void core_timed_free_retired_indexes(struct myco_core *core)
 {
     MYCO_LIST_EACH (link, &core->scheduler->retired_due_indexes)
-        free_retired_entries(MYCO_CONTAINER(link, struct retired_due_index, link), UINT32_MAX);
+        /* With this count, it frees everything. */
+        (void)free_retired_entries(
+            MYCO_CONTAINER(link, struct retired_due_index, link), UINT32_MAX);
 }
 
 static void retire_due_index(struct myco_core *core, struct myco_due_index *items)
@@ -196,7 +199,7 @@ void core_timed_announce_cancellation(struct myco_core *core, const char *queue,
 {
     char subject[MYCO_SUBJECT_SIZE_MAX + 1];
     struct myco_msg msg = {.subject = format_job_subject(subject, queue), .data = myco_str(id)};
-    myco_bus_publish_now(core->bus, &msg, NULL, NULL);
+    core_publish_notice(core, MYCO_BUS_NOW, &msg);
 }
 
 bool core_queue_has_worker(struct myco_core *core, const char *queue)
@@ -223,9 +226,9 @@ static void announce_jobs(void *data)
         struct myco_msg announcement = {.subject = format_job_subject(subject, queue)};
         struct myco_msg recall = {
             .subject = announcement.subject, .data = myco_str(CORE_JOB_QUEUE_CHANGED)};
-        if (recalls_jobs) myco_bus_publish_now(replica->core->bus, &recall, NULL, NULL);
+        if (recalls_jobs) core_publish_notice(replica->core, MYCO_BUS_NOW, &recall);
         for (; count && budget; count--, budget--)
-            myco_bus_publish_now(replica->core->bus, &announcement, NULL, NULL);
+            core_publish_notice(replica->core, MYCO_BUS_NOW, &announcement);
     }
 }
 
@@ -241,7 +244,7 @@ static void index_record(struct core_replica *replica, struct myco_slice key)
                       ? myco_shard_find_latest(replica->shard, key, &item)
                       : myco_table_find(myco_shard_table(replica->shard), key, &item);
     if (exists)
-        add_to_due_index(&item, replica);
+        (void)add_to_due_index(&item, replica); /* The result only continues a scan. */
     else
         myco_due_index_remove(replica->due_index->items, key);
     if (myco_job_queues_has_announcement(core_timed_queues(replica)))

@@ -336,12 +336,12 @@ static int index_messages(struct core_partition *partition, struct append_reques
 }
 
 /* Removes messages that a later message in the same append replaces, so that they cause no
- * evictions. If the log is too full for that, work_queue_and_subject_limits.c removes them
- * later. */
+ * evictions. */
 static void remove_superseded(
     struct core_partition *partition, const struct append_request *request)
 {
     if (request->superseded.count)
+        /* If the log is too full, work_queue_and_subject_limits.c removes them later. */
         (void)core_partition_remove(partition, &request->superseded, NULL, NULL, 0);
 }
 

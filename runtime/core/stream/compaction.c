@@ -168,18 +168,19 @@ static int replace_segments(
     struct myco_segment_builder builder = {0};
     struct myco_offsets message_offsets = {0};
     struct core_writes writes = {0};
-    while (myco_read_left(&in)) {
+    int rc = compaction->messages.failed ? MYCO_ENOMEM : 0;
+    while (!rc && myco_read_left(&in)) {
         uint64_t offset = myco_read_u64(&in);
         struct myco_slice entry = myco_read_slice(&in);
         if (offset < partition->pending_first || !myco_offsets_has(&partition->live, offset) ||
             myco_offsets_has(&partition->pending_removals, offset))
             continue;
         if (!message_offsets.count) core_sealing_begin_segment(partition, offset, &builder);
-        myco_segment_add(&builder, offset, entry);
+        if (!myco_segment_add(&builder, offset, entry)) rc = MYCO_ECORRUPT;
         myco_offsets_add(&message_offsets, offset, offset, NULL);
         core_writes_put(&writes, MYCO_ENTRY_KIND, offset, entry);
     }
-    int rc = compaction->messages.failed ? MYCO_ENOMEM : myco_segment_builder_finish(&builder);
+    if (!rc) rc = myco_segment_builder_finish(&builder);
     if (!rc) {
         core_delete_segment_keys(
             partition, compaction->first, compaction->last, builder.segment.first, &writes);

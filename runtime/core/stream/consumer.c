@@ -57,8 +57,9 @@ void core_consumer_send_fetch(
     }
     partition->requested = count;
     consumer->requested += count;
-    partition->fetch = core_stream_request(consumer->core, consumer->septum, partition->index,
-        &request, wait_ms + consumer->core->options.timeout_ms, on_fetched, partition);
+    partition->fetch =
+        core_stream_request(consumer->core, consumer->septum, partition->index, &request,
+            saturating_add_u32(wait_ms, consumer->core->options.timeout_ms), on_fetched, partition);
 }
 
 static void send_acks(struct core_consumer_partition *partition)
@@ -98,7 +99,7 @@ static void send_fetches_and_acks(void *data)
         } else if (consumer->cb && !is_paused && capacity && capacity >= min_capacity &&
                    consumer->joined_count == consumer->partition_count) {
             consumer->next_partition = partition->index + 1;
-            core_consumer_send_fetch(partition, min_u64(capacity, partition_quota), wait_ms);
+            core_consumer_send_fetch(partition, min_u32(capacity, partition_quota), wait_ms);
         }
     }
     if (!consumer->cb) core_pull_advance_fetch(consumer);
@@ -168,7 +169,7 @@ static void notify_ready(struct core_consumer *consumer, const struct myco_resul
 {
     myco_result_cb ready_cb = consumer->ready_cb;
     consumer->ready_cb = NULL;
-    if (ready_cb) ready_cb(result, consumer->ready_data);
+    if (ready_cb) MYCO_COMPLETE(ready_cb, consumer->ready_data, result);
 }
 
 /* A pull consumer reports read errors to its caller. One with a callback can only log them. */
@@ -359,6 +360,7 @@ struct core_consumer *core_consumer_open(struct myco_core *core, uint64_t septum
     const struct myco_consume_options *options, myco_consume_cb cb, void *data,
     myco_result_cb ready_cb, void *ready_data)
 {
+    MYCO_STARTS(ready_cb, ready_data);
     const struct myco_septum_record *record = myco_state_septum(core->state, septum);
     uint32_t partition_count = record ? record->options.shard_count : 1;
     struct core_consumer *consumer =

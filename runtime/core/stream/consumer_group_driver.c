@@ -166,7 +166,8 @@ void core_groups_load(struct core_partition *partition)
 {
     struct core_group *group;
     MYCO_MAP_EACH (const char, name, &partition->stored_group_names)
-        core_group_open(partition, name, NULL, 0, &group);
+        /* It fails only for a group that is being deleted, or is corrupt, which it logs. */
+        (void)core_group_open(partition, name, NULL, 0, &group);
 }
 
 int core_group_delete(struct core_group *group, const struct core_token *token)
@@ -493,7 +494,8 @@ void core_groups_tick(struct core_partition *partition)
         if (is_past_idle_timeout(group) && relay_clients_hold_messages(group))
             group->last_request_ms = myco_now_ms(core->env);
         if (is_past_idle_timeout(group)) {
-            core_group_delete(group, &(struct core_token){0}); /* Retried at the next tick. */
+            /* After a failure, the next tick retries. */
+            (void)core_group_delete(group, &(struct core_token){0});
             continue;
         }
         uint64_t missed = group->dropped_unacked_count;

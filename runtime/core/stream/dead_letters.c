@@ -70,7 +70,8 @@ static void add_dead_letter_headers(const struct core_group *group, const char *
         {myco_str("Dead-Group"), myco_str(group->name)},
         {myco_str("Dead-Attempts"), myco_str(count)}, {myco_str("Dead-Reason"), myco_str(reason)}};
     size_t old_size = out->size;
-    myco_headers_write(out, headers, sizeof headers / sizeof *headers, NULL);
+    /* These headers are valid, and `out` records a lack of memory. */
+    (void)myco_headers_write(out, headers, sizeof headers / sizeof *headers, NULL);
     /* If the headers exceed the limits, drop the original ones and keep the Dead-* headers. */
     if (!out->failed && !myco_headers_are_valid(myco_buf_as_slice(out)))
         myco_buf_drop_front(out, old_size);
@@ -135,7 +136,7 @@ static bool abandon_message(
     add_dead_letter_headers(group, stream->name, offset, attempts, reason_copy, &headers);
     struct myco_msg notice = {
         .subject = myco_str(EXHAUSTED_SUBJECT), .headers = myco_buf_as_slice(&headers)};
-    myco_core_publish(core, &notice, NULL, NULL);
+    core_publish_notice(core, 0, &notice);
     myco_buf_free(&headers);
     return true;
 }

@@ -18,6 +18,7 @@ static bool has_markers(const struct myco_core *core)
 void core_stream_erase_message(struct myco_core *core, uint64_t septum,
     const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct myco_buf request = myco_buf_message(CORE_VERB_DROP, position->offset);
     if (has_markers(core)) myco_buf_u8(&request, 1);
     core_stream_request(core, septum, position->partition, &request, timeout_ms, cb, data);

@@ -74,7 +74,7 @@ void core_partition_inspect(
     msgpack_packer pack;
     const struct core_segment_storage *storage = &partition->storage;
     uint64_t file_count = core_segments_count(partition, CORE_LOCAL), first_ms;
-    core_partition_oldest_time(partition, &first_ms);
+    (void)core_partition_oldest_time(partition, &first_ms); /* A lower bound suffices. */
     myco_pack_init(&pack, out);
     msgpack_pack_map(&pack, 13);
     myco_pack_key_u64(&pack, "partition", partition->replica->index);
@@ -174,7 +174,7 @@ static void finish_fan_out(struct fan_out *fan_out)
         myco_buf_free(&fan_out->replies[i].value);
     }
     if (!result.status) myco_result_set_value(&result, &out);
-    fan_out->cb(&result, fan_out->data);
+    MYCO_COMPLETE(fan_out->cb, fan_out->data, &result);
     myco_buf_free(&out);
     myco_free(fan_out);
 }
@@ -192,9 +192,10 @@ static void on_partition_reply(const struct myco_result *result, void *data)
 void core_stream_request_all(struct myco_core *core, uint64_t septum, enum core_stream_verb verb,
     const char *producer, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     const struct myco_septum_record *record = myco_state_septum(core->state, septum);
     if (!record) {
-        core_call_back_with_error(MYCO_ECLOSED, "the stream was deleted: open it again", cb, data);
+        core_fail_later(core, MYCO_ECLOSED, "the stream was deleted: open it again", cb, data);
         return;
     }
     uint32_t count = record->options.shard_count;

@@ -169,7 +169,8 @@ static void delete_deadlines(struct core_partition *partition, const struct myco
         if (core_partition_item_with_uncommitted(
                 partition, CORE_DEADLINE_KEY_PREFIX, offset, &item))
             core_writes_delete(&writes, CORE_DEADLINE_KEY_PREFIX, offset);
-    if (core_writes_count(&writes)) core_writes_append_to_log(&writes, partition, NULL);
+    /* After a failure, the deadlines remain due, and the next run deletes them. */
+    if (core_writes_count(&writes)) (void)core_writes_append_to_log(&writes, partition, NULL);
     core_writes_free(&writes);
 }
 

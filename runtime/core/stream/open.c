@@ -44,7 +44,8 @@ static void on_opened(const struct myco_result *result, void *data)
         myco_err(&err, MYCO_EEXISTS,
             "a septum with this name exists and is not a stream: choose another name");
     else if (septum && request->subjects)
-        myco_state_check_subjects(core->state, septum, request->subjects, &err);
+        /* This sets `err` if it fails. */
+        (void)myco_state_check_subjects(core->state, septum, request->subjects, &err);
 
     if (err.code) {
         core_call_back_with_error(err.code, err.message, request->cb, request->data);
@@ -53,7 +54,7 @@ static void on_opened(const struct myco_result *result, void *data)
         core_stream_bind(
             core, septum->id, request->subjects, request->timeout_ms, request->cb, request->data);
     } else {
-        request->cb(result, request->data);
+        MYCO_COMPLETE(request->cb, request->data, result);
     }
     myco_free(request->subjects);
     myco_free(request);
@@ -62,6 +63,7 @@ static void on_opened(const struct myco_result *result, void *data)
 void core_stream_open(struct myco_core *core, const char *name, const char *spec,
     const char *subjects, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct open_request *request = myco_alloc(sizeof *request);
     *request =
         (struct open_request){.core = core, .timeout_ms = timeout_ms, .cb = cb, .data = data};
@@ -92,6 +94,7 @@ static char *extract_subjects(char *spec)
 void myco_core_stream_open(struct myco_core *core, const char *name, const char *spec,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     char *other_options = spec ? myco_strdup(spec) : NULL;
     char *subjects = other_options ? extract_subjects(other_options) : NULL;
     core_stream_open(core, name, other_options, subjects, timeout_ms, cb, data);

@@ -63,10 +63,10 @@ static void finish_fetch(struct core_consumer *consumer, int status, const char 
         pull->lost_to_retention_count = 0;
     }
     consumer->callback_depth++;
-    cb(&page, pull->data);
+    MYCO_COMPLETE(cb, pull->data, &page);
     myco_free(items);
     myco_buf_free(&pages);
-    core_consumer_unref(consumer);
+    (void)core_consumer_unref(consumer); /* The consumer is not used afterwards. */
 }
 
 /* Returns a partition's read error, or NULL. Real failures take precedence over EBUSY (loading). */
@@ -206,18 +206,17 @@ void core_pull_consumer_on_page(struct core_consumer_partition *partition, struc
 void core_consumer_fetch(struct core_consumer *consumer, unsigned count, unsigned wait_ms,
     myco_stream_page_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct core_pull_fetch *pull = &consumer->pull;
-    struct myco_stream_page rejection = {.message = ""};
     if (consumer->cb) {
-        rejection.status = MYCO_EINVAL;
-        rejection.message =
-            "cannot fetch from a consumer that has a callback: it receives messages automatically";
-    } else if (pull->cb) {
-        rejection.status = MYCO_EBUSY;
-        rejection.message = "another fetch of this consumer is in progress: wait for it to finish";
+        core_stream_fail_page_later(consumer->core, MYCO_EINVAL,
+            "cannot fetch from a consumer that has a callback: it receives messages automatically",
+            cb, data);
+        return;
     }
-    if (rejection.status) {
-        cb(&rejection, data);
+    if (pull->cb) {
+        core_stream_fail_page_later(consumer->core, MYCO_EBUSY,
+            "another fetch of this consumer is in progress: wait for it to finish", cb, data);
         return;
     }
     pull->cb = cb;

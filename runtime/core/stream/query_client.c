@@ -20,10 +20,11 @@ static struct myco_buf encode_query(
 void core_stream_select_messages(struct myco_core *core, uint64_t septum,
     const struct myco_stream_query *query, myco_stream_page_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct myco_buf request = encode_query(CORE_VERB_SELECT, query);
     unsigned timeout_ms = core_timeout_ms(core, query->timeout_ms);
-    core_stream_request_page(
-        core, septum, query->partition, &request, query->wait_ms + timeout_ms, cb, data);
+    core_stream_request_page(core, septum, query->partition, &request,
+        saturating_add_u32(query->wait_ms, timeout_ms), cb, data);
 }
 
 /* A purge in progress. It removes messages in batches, one request each. The first reply sets the
@@ -66,13 +67,14 @@ static void on_purged(const struct myco_result *result, void *data)
         total_result.status = MYCO_EPROTO;
         total_result.message = "the reply to a stream purge is malformed: purge the stream again";
     }
-    purge->cb(&total_result, purge->data);
+    MYCO_COMPLETE(purge->cb, purge->data, &total_result);
     myco_free(purge);
 }
 
 void core_stream_query(struct myco_core *core, uint64_t septum, enum core_stream_verb verb,
     const struct myco_stream_query *query, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     if (verb != CORE_VERB_PURGE) {
         struct myco_buf request = encode_query(verb, query);
         core_stream_request(core, septum, query->partition, &request, query->timeout_ms, cb, data);

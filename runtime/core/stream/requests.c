@@ -149,7 +149,8 @@ static void serve_due_waiters(struct core_partition *partition)
     for (struct myco_list *item; (item = myco_list_pop(due)) != &end_mark;) {
         struct core_waiter *waiter = MYCO_CONTAINER(item, struct core_waiter, due_link);
         if (!waiter->is_group) {
-            try_reply(MYCO_CONTAINER(waiter, struct core_parked_request, waiter));
+            /* Without a reply, the request waits again. */
+            (void)try_reply(MYCO_CONTAINER(waiter, struct core_parked_request, waiter));
             continue;
         }
         struct core_group *group = MYCO_CONTAINER(waiter, struct core_group, waiter);

@@ -374,7 +374,7 @@ static void end_requests(struct myco_list *requests, const struct myco_result *r
 {
     for (struct myco_list *link; (link = myco_list_pop(requests));) {
         struct scrub_request *request = MYCO_CONTAINER(link, struct scrub_request, link);
-        request->cb(result, request->data);
+        MYCO_COMPLETE(request->cb, request->data, result);
         myco_free(request);
     }
 }
@@ -426,10 +426,11 @@ static void await_repairs(struct myco_core *core)
 
 void core_scrub_now(struct myco_core *core, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct core_scrub *scrub = scrub_of(core);
     if (!core->joined) {
-        core_call_back_with_error(
-            MYCO_EUNAVAILABLE, "cannot scrub: this node has not joined its cluster yet", cb, data);
+        core_fail_later(core, MYCO_EUNAVAILABLE,
+            "cannot scrub: this node has not joined its cluster yet", cb, data);
         return;
     }
     struct scrub_request *request = myco_alloc(sizeof *request);

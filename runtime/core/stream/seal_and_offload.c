@@ -201,7 +201,8 @@ static void seal_segment(struct core_partition *partition, uint64_t bytes)
     add_oldest_messages(partition, bytes, &builder, &message_offsets);
     if (myco_segment_builder_finish(&builder) == 0 &&
         core_removed_ids_save(partition, &message_offsets, 1, builder.segment.last) == 0)
-        core_sealing_log_writes(partition, &writes, &builder, &message_offsets);
+        /* After a failure, the work remains due: see core_sealing_has_work(). */
+        (void)core_sealing_log_writes(partition, &writes, &builder, &message_offsets);
     myco_segment_builder_free(&builder);
     myco_offsets_free(&message_offsets);
 }
@@ -240,7 +241,8 @@ static void offload_segment(struct core_partition *partition, const struct core_
     record.is_offloaded = true;
     core_segment_read_offsets(segment, &segment_offsets);
     put_segment_record(&writes, &record, &segment_offsets);
-    core_sealing_log_writes(partition, &writes, NULL, NULL);
+    /* After a failure, the work remains due: see core_sealing_has_work(). */
+    (void)core_sealing_log_writes(partition, &writes, NULL, NULL);
     myco_offsets_free(&segment_offsets);
 }
 
@@ -259,7 +261,8 @@ static void drop_empty_segments(struct core_partition *partition)
     core_delete_segment_keys(partition, first_offset, last, 0, &writes);
     /* Store the end offset too, because older versions derive it from the last segment. */
     core_writes_put_number(&writes, CORE_END_OFFSET_KEY, partition->next - 1);
-    core_sealing_log_writes(partition, &writes, NULL, NULL);
+    /* After a failure, the work remains due: see core_sealing_has_work(). */
+    (void)core_sealing_log_writes(partition, &writes, NULL, NULL);
 }
 
 void core_sealing_run(struct core_partition *partition, const struct myco_septum_options *options)

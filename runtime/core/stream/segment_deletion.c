@@ -101,7 +101,8 @@ static void record_object_status(struct core_segment *segment, int status, const
         core_segment_set_flag(segment, CORE_OBJECT_DAMAGED, true);
         core_activate(replica);
     } else if (is_damaged) {
-        core_stream_on_corrupt_object(replica, segment->record.last, segment->record.name);
+        /* The files are kept, so the messages are not lost. */
+        (void)core_stream_on_corrupt_object(replica, segment->record.last, segment->record.name);
     }
     core_sealing_schedule(segment->partition);
 }

@@ -88,7 +88,8 @@ static void send_due_requests(struct myco_core *core)
     struct core_segment_file_owner owner;
     unsigned waiting_count = 0, postponed_count = 0;
     MYCO_LIST_EACH_OF (struct unverified_file, file, &handover_of(core)->files, link) {
-        core_segment_file_find_owner(core, file->path, &owner);
+        /* on_files_listed() has checked the path. */
+        (void)core_segment_file_find_owner(core, file->path, &owner);
         const struct myco_replica_set *set = core_segment_file_replica_set(core, &owner);
         if (!set || !can_verify(core, set->primary)) {
             drop_file(file);

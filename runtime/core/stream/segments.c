@@ -71,7 +71,8 @@ void core_segment_read_offsets(const struct core_segment *segment, struct myco_o
     struct myco_segment record;
     if (core_partition_find_item(
             segment->partition, MYCO_SEGMENT_KEY_PREFIX, segment->record.first, &item))
-        read_record(segment->partition, item.value, &record, members);
+        /* It logs a malformed record. */
+        (void)read_record(segment->partition, item.value, &record, members);
 }
 
 /* Adds the segment to the partition's byte totals, or subtracts it if `sign` is -1. */

@@ -24,7 +24,7 @@ static void on_partition_reply(const struct myco_result *result, void *data)
     if (has_mark && result->version < publish->lowest_mark) publish->lowest_mark = result->version;
     if (--publish->pending_replies) return;
     struct myco_result combined = {err->code, err->message, .version = publish->lowest_mark};
-    publish->cb(&combined, publish->data);
+    MYCO_COMPLETE(publish->cb, publish->data, &combined);
     myco_free(publish);
 }
 
@@ -60,6 +60,7 @@ static void split_by_partition(struct myco_core *core, uint64_t septum, struct m
 void core_stream_publish_sequenced(struct myco_core *core, uint64_t septum,
     const struct core_sequenced_batch *batch, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     const struct myco_septum_record *record = myco_state_septum(core->state, septum);
     /* If the stream was deleted, a single request is sent, which fails with that error. */
     uint32_t partition_count = record ? record->options.shard_count : 1;

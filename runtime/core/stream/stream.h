@@ -96,9 +96,10 @@ enum core_ack_kind { CORE_ACK_DONE, CORE_ACK_FAILED, CORE_ACK_IN_PROGRESS, CORE_
 
 /* Returns the ID of the stream that stores the subject, or 0. */
 uint64_t core_stream_id_for_subject(struct myco_core *core, struct myco_slice subject);
-/* Appends a message to the stream that stores its subject, and then publishes it to subscribers.
- * Returns false, and does nothing, if no stream stores the subject. */
-bool core_stream_store_and_publish(struct myco_core *core, struct myco_pending_publish *publishing);
+/* Appends a message to the stream that stores its subject. Returns false, and does not call `cb`,
+ * if there is no such stream. */
+bool core_stream_store_message(
+    struct myco_core *core, const struct myco_msg *msg, myco_result_cb cb, void *data);
 
 /* Sends the verb to all partitions, followed by `producer` unless that is NULL. The result is a
  * MessagePack array of their replies. */

@@ -35,6 +35,7 @@ const struct core_retry_rule core_stream_retry_rule = {.prepare = prepare_reques
 struct core_op *core_stream_request(struct myco_core *core, uint64_t septum, uint32_t partition,
     struct myco_buf *request, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct core_op *op = core_op_new(core, MYCO_REQUEST_STREAM, septum, timeout_ms, cb, data);
     uint8_t verb = request->size ? request->data[0] : 0;
     op->shard = partition;
@@ -130,6 +131,7 @@ static struct core_op *new_append(struct myco_core *core, uint64_t septum,
 void core_stream_append(struct myco_core *core, uint64_t septum, const struct core_append *append,
     myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct core_op *op = new_append(core, septum, append, CORE_VERB_APPEND, cb, data);
     myco_buf_slice(&op->value, append->subject);
     myco_buf_slice(&op->value, append->id);
@@ -152,6 +154,7 @@ static bool any_subject_needs_cluster_feature(struct myco_slice messages)
 void core_stream_append_many(struct myco_core *core, uint64_t septum,
     const struct core_append *append, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct core_op *op = new_append(core, septum, append, CORE_VERB_APPEND_MANY, cb, data);
     if (!myco_state_feature(core->state, MYCO_FEATURE_SUBJECT_INDEX) &&
         any_subject_needs_cluster_feature(append->data))
@@ -164,6 +167,7 @@ void core_stream_append_many(struct myco_core *core, uint64_t septum,
 void core_stream_append_batch(struct myco_core *core, uint64_t septum,
     const struct core_append *append, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct core_op *op = new_append(core, septum, append, CORE_VERB_APPEND_BATCH, cb, data);
     op->required_feature = MYCO_FEATURE_SUBJECT_INDEX;
     myco_buf_bytes(&op->value, append->data.data, append->data.size);
@@ -215,7 +219,7 @@ static void on_read(const struct myco_result *result, void *data)
         page = (struct myco_stream_page){
             .status = MYCO_EPROTO, .message = "the reply to a stream read is malformed"};
     page.items = items;
-    context->cb(&page, context->data);
+    MYCO_COMPLETE(context->cb, context->data, &page);
     myco_free(items);
     myco_free(context);
 }
@@ -223,29 +227,39 @@ static void on_read(const struct myco_result *result, void *data)
 void core_stream_request_page(struct myco_core *core, uint64_t septum, uint32_t partition,
     struct myco_buf *request, unsigned timeout_ms, myco_stream_page_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct stream_read_context *context = myco_alloc(sizeof *context);
     *context = (struct stream_read_context){core, partition, cb, data};
     core_stream_request(core, septum, partition, request, timeout_ms, on_read, context)
         ->cancel_key = data;
 }
 
+void core_stream_fail_page_later(
+    struct myco_core *core, int status, const char *message, myco_stream_page_cb cb, void *data)
+{
+    struct stream_read_context context = {.core = core, .cb = cb, .data = data};
+    core_fail_later(core, status, message, on_read, myco_memdup(&context, sizeof context));
+}
+
 void core_stream_read(struct myco_core *core, uint64_t septum, uint32_t partition,
     enum myco_from from, uint64_t start, unsigned count, unsigned wait_ms, myco_stream_page_cb cb,
     void *data)
 {
+    MYCO_STARTS(cb, data);
     struct myco_buf request = {0};
     myco_buf_u8(&request, CORE_VERB_READ);
     myco_buf_u8(&request, (uint8_t)from);
     myco_buf_u64(&request, start);
     myco_buf_u32(&request, count ? count : CORE_FETCH_COUNT_MAX);
     myco_buf_u32(&request, wait_ms);
-    unsigned timeout_ms = wait_ms + core->options.timeout_ms;
+    unsigned timeout_ms = saturating_add_u32(wait_ms, core->options.timeout_ms);
     core_stream_request_page(core, septum, partition, &request, timeout_ms, cb, data);
 }
 
 void core_stream_delete_message(struct myco_core *core, uint64_t septum,
     const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct myco_buf request = myco_buf_message(CORE_VERB_DROP, position->offset);
     core_stream_request(core, septum, position->partition, &request, timeout_ms, cb, data);
 }
@@ -279,7 +293,7 @@ static void on_trimmed(const struct myco_result *result, void *data)
         trimmed.message =
             "timed out after removing only some of the messages: trim the stream again";
     }
-    state->cb(&trimmed, state->data);
+    MYCO_COMPLETE(state->cb, state->data, &trimmed);
     myco_free(state);
 }
 
@@ -293,6 +307,7 @@ static void send_trim(struct trim_state *state, unsigned timeout_ms)
 void core_stream_trim(struct myco_core *core, uint64_t septum, const struct myco_position *to,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     if (!timeout_ms) timeout_ms = core->options.timeout_ms;
     struct trim_state *state = myco_alloc(sizeof *state);
     *state = (struct trim_state){core, septum, myco_now_ms(core->env) + timeout_ms, *to, cb, data};
@@ -302,6 +317,7 @@ void core_stream_trim(struct myco_core *core, uint64_t septum, const struct myco
 void core_stream_ack_up_to(struct myco_core *core, uint64_t septum, const char *reader,
     const struct myco_position *position, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct myco_buf request = core_group_request(CORE_VERB_ACK_UP_TO, reader);
     myco_buf_u64(&request, position->offset);
     core_stream_request(core, septum, position->partition, &request, timeout_ms, cb, data);
@@ -310,6 +326,7 @@ void core_stream_ack_up_to(struct myco_core *core, uint64_t septum, const char *
 void core_stream_delete_reader(struct myco_core *core, uint64_t septum, const char *reader,
     uint32_t partition, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct myco_buf request = core_group_request(CORE_VERB_LEAVE, reader);
     myco_buf_u64(&request, 0); /* No member. */
     myco_buf_u8(&request, true);

@@ -343,6 +343,9 @@ void core_partition_fail_parked_requests(
 /* ── core/stream/stream_client.c ── */
 void core_stream_request_page(struct myco_core *core, uint64_t septum, uint32_t partition,
     struct myco_buf *request, unsigned timeout_ms, myco_stream_page_cb cb, void *data);
+/* Like core_fail_later(), for a callback that takes a page. */
+void core_stream_fail_page_later(
+    struct myco_core *core, int status, const char *message, myco_stream_page_cb cb, void *data);
 
 /* Decodes one message of a page: u64 offset, u32 attempt, slice entry. It points into `in`. */
 bool core_stream_record_decode(

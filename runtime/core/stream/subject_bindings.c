@@ -79,60 +79,41 @@ uint64_t core_stream_id_for_subject(struct myco_core *core, struct myco_slice su
 void core_stream_bind(struct myco_core *core, uint64_t septum, const char *subjects,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     const struct myco_septum_record *record = myco_state_septum(core->state, septum);
     struct myco_result result = {.message = "", .version = septum};
     struct myco_buf body = {0};
     struct myco_err err;
     if (!record) {
-        core_call_back_with_error(MYCO_ECLOSED, "the stream was deleted: open it again", cb, data);
+        core_fail_later(core, MYCO_ECLOSED, "the stream was deleted: open it again", cb, data);
     } else if (myco_state_check_subjects_size(core->state, subjects, &err)) {
-        cb(&(struct myco_result){.status = err.code, .message = err.message}, data);
+        core_fail_later(core, err.code, err.message, cb, data);
     } else if (strcmp(record->subjects ? record->subjects : "", subjects) == 0) {
-        cb(&result, data); /* Same subjects, which is usual when a program restarts. */
+        core_complete_later(core, &result, cb, data); /* This is usual when a program restarts. */
     } else {
         myco_command_set_subjects(&body, record->name, subjects);
         myco_core_submit(core, MYCO_COMMAND_SUBJECTS, &body, timeout_ms, cb, data);
     }
 }
 
-/* A message is stored before it is published, so that no subscriber acts on a message that is then
- * lost. A subscriber that misses the publication can read it from the stream. */
-
-struct pending_publish {
-    struct myco_core *core;
-    struct myco_pending_publish *publish;
-};
-
-static void on_stored(const struct myco_result *result, void *data)
+bool core_stream_store_message(
+    struct myco_core *core, const struct myco_msg *msg, myco_result_cb cb, void *data)
 {
-    struct pending_publish pending = *(struct pending_publish *)data;
-    struct myco_pending_publish *publishing = pending.publish;
-    myco_free(data);
-    publishing->offset = result->version;
-    publishing->partition = (uint32_t)result->count;
-    if (result->status == 0) myco_core_publish(pending.core, &publishing->msg, NULL, NULL);
-    publishing->on_done(publishing, result->status, result->message);
-}
-
-bool core_stream_store_and_publish(struct myco_core *core, struct myco_pending_publish *publishing)
-{
-    const struct myco_msg *msg = &publishing->msg;
+    MYCO_STARTS(cb, data);
     uint64_t stream = core_stream_id_for_subject(core, msg->subject);
     if (!stream) return false;
     if (msg->fence.name && core_fence_newer_epoch(core, &msg->fence)) {
         char message[160];
         core_fence_explain_rejection(core, &msg->fence, MYCO_EFENCED, message, sizeof message);
-        publishing->on_done(publishing, MYCO_EFENCED, message);
+        core_fail_later(core, MYCO_EFENCED, message, cb, data);
         return true;
     }
-    struct pending_publish *pending = myco_alloc(sizeof *pending);
-    *pending = (struct pending_publish){core, publishing};
     struct core_append append = {.subject = msg->subject,
         .id = myco_str(msg->id),
         .headers = msg->headers,
         .data = msg->data};
     /* Forward the fencing token only if all members support that. It was also checked above. */
     if (myco_state_feature(core->state, MYCO_FEATURE_STREAM_FENCES)) append.fence = msg->fence;
-    core_stream_append(core, stream, &append, on_stored, pending);
+    core_stream_append(core, stream, &append, cb, data);
     return true;
 }

@@ -41,7 +41,8 @@ static bool index_segment(struct core_partition *partition, struct core_segment 
     struct core_index *index = &partition->index;
     struct myco_segment_catalog_reader reader;
     if (core_segment_read_catalog(segment, &reader) != CORE_FOUND) return false;
-    if (core_segments_should_keep_sizes(partition)) core_segment_load_message_sizes(segment);
+    /* It cannot have to wait, because the catalog is loaded. */
+    if (core_segments_should_keep_sizes(partition)) (void)core_segment_load_message_sizes(segment);
     bool has_more = myco_catalog_next(&reader);
     MYCO_OFFSET_RUNS_EACH (run, &partition->live, index->cursor) {
         for (uint64_t offset = run.first; offset <= run.last; offset++) {
@@ -139,7 +140,8 @@ int core_index_select(struct core_partition *partition, struct myco_slice filter
 void core_index_tick(struct core_partition *partition, const struct myco_septum_options *options)
 {
     uint64_t now_ms = myco_now_ms(partition->replica->core->env);
-    if (needs_permanent_subject_index(options)) core_index_ensure_built(partition);
+    /* This only starts the build. Requests report its errors. */
+    if (needs_permanent_subject_index(options)) (void)core_index_ensure_built(partition);
     if (!core_index_get(partition))
         core_index_resume_build(partition);
     else if (partition->index.used_ms + INDEX_IDLE_TIMEOUT_MS <= now_ms)

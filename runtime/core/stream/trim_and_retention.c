@@ -188,9 +188,10 @@ static uint64_t first_unexpired_offset(
         return offset;
     uint64_t since_ms = now_ms - options->ttl_ms + 1;
     if (partition->oldest.offset != partition->first || partition->oldest.time_ms < since_ms)
-        core_partition_find_by_time(partition, since_ms, &offset);
+        /* A lower bound suffices. */
+        (void)core_partition_find_by_time(partition, since_ms, &offset);
     /* Caches the oldest message's time, from which the next expiry is scheduled. */
-    if (offset == partition->first) core_partition_oldest_time(partition, &oldest_ms);
+    if (offset == partition->first) (void)core_partition_oldest_time(partition, &oldest_ms);
     return next_offset(partition, offset, partition->last + 1);
 }
 
@@ -272,7 +273,7 @@ void core_partition_apply_retention(
     if (partition->pending_first > partition->first) return;
     partition->retention = (struct core_retention){.next = partition->retention.next};
     if (acked >= partition->first)
-        core_partition_trim(partition, acked + 1, &no_client);
+        (void)core_partition_trim(partition, acked + 1, &no_client); /* The next run retries. */
     else if (myco_state_feature(partition->replica->core->state, MYCO_FEATURE_GROUPS))
         trim_oldest(partition, options);
 }

@@ -4,7 +4,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "core/common/publish.h"
+#include "core/bus/bus.h"
 #include "core/stream/stream.h"
 #include "mycorrizal_relay.h"
 #include "node/call.h"
@@ -70,7 +70,7 @@ static void on_stored(const struct myco_result *result, void *data)
     struct relayed_message *relayed = data;
     relayed->cb(result, relayed->data);
     if (!result->status || (relayed->deliver_even_on_failure && result->status != MYCO_ECLOSED))
-        myco_core_publish(relayed->core, &relayed->msg, NULL, NULL);
+        core_publish_stored(relayed->core, &relayed->msg);
     myco_free(relayed);
 }
 
@@ -170,7 +170,7 @@ static void on_batch_stored(const struct myco_result *result, void *data)
             .reply = original->reply,
             .headers = original->headers,
             .data = original->data};
-        myco_core_publish(batch->node->core, &msg, NULL, NULL);
+        core_publish_stored(batch->node->core, &msg);
     }
     batch->cb(result, batch->data);
     myco_free(batch);

@@ -117,14 +117,21 @@ int myco_bus_publish(struct myco_bus *bus, struct myco_slice subject, struct myc
  * each node delivers it once to its plain subscriptions and once per queue group. */
 int myco_bus_publish_message(
     struct myco_bus *bus, const struct myco_msg *msg, size_t *receivers, struct myco_err *err);
-/* Like myco_bus_publish_message(), but delivers to local subscribers before it returns, without a
- * copy, unless earlier messages are still queued. Do not call it from a callback of the bus. */
-int myco_bus_publish_now(
-    struct myco_bus *bus, const struct myco_msg *msg, size_t *receivers, struct myco_err *err);
-/* Like myco_bus_publish_now() or, unless `deliver_now` is set, myco_bus_publish_message(). The
- * subjects may contain wildcards, which are ordinary tokens here. Older peers reject those. */
-int myco_bus_relay(struct myco_bus *bus, const struct myco_msg *msg, bool deliver_now,
+enum {
+    /* Delivers to local subscribers before the call returns, without a copy, unless earlier
+     * messages are still queued. Do not use it in a callback of the bus. */
+    MYCO_BUS_NOW = 1,
+    /* The subjects may contain wildcards, which are ordinary tokens. Older peers reject those. */
+    MYCO_BUS_RELAYED = 2,
+    /* Waits for no receiver. A full one gets the message if it exceeds its limit by less than
+     * 8 MiB, and otherwise a gap. */
+    MYCO_BUS_FORCED = 4,
+};
+/* Like myco_bus_publish_message(), with the flags above. */
+int myco_bus_publish_with(struct myco_bus *bus, const struct myco_msg *msg, unsigned flags,
     size_t *receivers, struct myco_err *err);
+/* Reports a gap of one message to all subscribers of the subject, on every node. */
+void myco_bus_report_loss(struct myco_bus *bus, struct myco_slice subject);
 /* Publishes a message with an id, and confirms it. Unless this fails, `done` runs later: with 0
  * once every receiving node has delivered it, ENOTCONN or ETIMEDOUT (5 s) if one did not confirm,
  * or EFULL if one was skipped. Publish it again after an error. `done` never runs after

@@ -148,7 +148,8 @@ void myco__dedup_send_confirm(struct myco_bus *bus, uint64_t to, const char *id)
     struct myco_buf payload = {0};
     if (!id || !myco_map_get(&bus->peers, to)) return; /* The publisher has disconnected. */
     myco_buf_u64(&payload, hash_id(id));
-    myco__bus_send(bus, to, MYCO_MESSAGE_PUBLISH_ACK, &payload);
+    /* Without a confirmation, the publisher times out and sends the message again. */
+    (void)myco__bus_send(bus, to, MYCO_MESSAGE_PUBLISH_ACK, &payload);
 }
 
 void myco__dedup_receive_confirm(struct myco_bus *bus, uint64_t from, struct myco_slice payload)

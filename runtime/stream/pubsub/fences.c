@@ -146,7 +146,7 @@ int myco__fence_check_publish(
         return myco_err(err, MYCO_EFENCED,
             "fenced: epoch %llu of '%s' has ended; the latest known epoch is %llu",
             (unsigned long long)fence->epoch, fence->name, (unsigned long long)newer_epoch);
-    record_epoch(bus, &key, fence->epoch);
+    (void)record_epoch(bus, &key, fence->epoch); /* It fails only for an unissued epoch. */
     return 0;
 }
 

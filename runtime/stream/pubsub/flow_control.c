@@ -74,6 +74,10 @@ enum myco__credit_status myco__credit_check(
     if (credit->marked != credit->sent || now_ms - credit->marked_ms >= CREDIT_REQUEST_RETRY_MS)
         request_ack(bus, interest); /* Request an ack; an earlier request or its ack may be lost. */
     if (!credit->exhausted_ms) credit->exhausted_ms = now_ms;
+    if (bus->is_forced)
+        return credit->sent - credit->acked < CREDIT_WINDOW_SIZE + MYCO__FORCED_EXCESS_MAX
+                   ? MYCO__CREDIT_OK
+                   : MYCO__CREDIT_STALLED;
     if (!credit->lossless && now_ms - credit->exhausted_ms >= PEER_ACK_STALL_TIMEOUT_MS)
         return MYCO__CREDIT_STALLED;
     if (!myco_timer_active(&bus->credit_timer))
@@ -143,7 +147,7 @@ static void send_credit(struct myco_bus *bus, uint64_t to, const struct myco__cr
     if (!myco_map_get(&bus->peers, to)) return;
     myco__credit_reply_write(&payload, reply);
     /* A failed send is ignored, because the publishing node then asks for credit again. */
-    myco__bus_send(bus, to, MYCO_MESSAGE_CREDIT, &payload);
+    (void)myco__bus_send(bus, to, MYCO_MESSAGE_CREDIT, &payload);
 }
 
 static void hold_credit_mark(struct myco__interest *interest, uint64_t from, uint64_t position)

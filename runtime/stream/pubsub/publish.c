@@ -211,21 +211,23 @@ int myco_bus_publish(struct myco_bus *bus, struct myco_slice subject, struct myc
     return myco_bus_publish_message(bus, &msg, receivers, err);
 }
 
-static int publish_message(struct myco_bus *bus, const struct myco_msg *original, bool deliver_now,
-    bool wildcards, size_t *receivers, struct myco_err *err)
+int myco_bus_publish_with(struct myco_bus *bus, const struct myco_msg *original, unsigned flags,
+    size_t *receivers, struct myco_err *err)
 {
     struct myco_msg msg = *original;
     msg.publisher = bus->self;
     if (receivers) *receivers = 0;
-    int rc = check_message(&msg, wildcards, err);
+    int rc = check_message(&msg, flags & MYCO_BUS_RELAYED, err);
     if (!rc) rc = myco__message_id_check(&msg, err);
     if (!rc) rc = myco__fence_check_publish(bus, &msg, err);
     if (rc) return rc;
     if (bus->is_interest_sync_pending) myco__interest_sync(bus);
     bus->match_stamp++;
+    bus->is_forced = flags & MYCO_BUS_FORCED;
     bool too_many_groups = false;
     myco__choose_local_subscribers(bus, msg.subject, true, true);
-    if (!choose_remote(bus, &msg, &too_many_groups) || !myco__can_deliver(bus, &msg)) {
+    if (!choose_remote(bus, &msg, &too_many_groups) ||
+        (!myco__can_deliver(bus, &msg) && !bus->is_forced)) {
         clear_publish_target_peers(bus);
         return fail_full(bus, err);
     }
@@ -245,7 +247,8 @@ static int publish_message(struct myco_bus *bus, const struct myco_msg *original
     if (bus->lost_interests.count > 0 && node_count + local_count == 0) return fail_full(bus, err);
     for (size_t i = 0; i < bus->lost_interests.count; i++)
         record_missed_delivery(bus, bus->lost_interests.items[i]);
-    if (deliver_now && myco_list_empty(&bus->queue))
+    if (bus->is_forced) myco__skip_overfull_choices(bus);
+    if (flags & MYCO_BUS_NOW && myco_list_empty(&bus->queue))
         myco__deliver_now(bus, &msg); /* Callbacks may publish, which overwrites bus->chosen. */
     else
         rc = myco__deliver_deferred(bus, &msg);
@@ -260,19 +263,25 @@ static int publish_message(struct myco_bus *bus, const struct myco_msg *original
 int myco_bus_publish_message(
     struct myco_bus *bus, const struct myco_msg *msg, size_t *receivers, struct myco_err *err)
 {
-    return publish_message(bus, msg, false, false, receivers, err);
+    return myco_bus_publish_with(bus, msg, 0, receivers, err);
 }
 
-int myco_bus_publish_now(
-    struct myco_bus *bus, const struct myco_msg *msg, size_t *receivers, struct myco_err *err)
+static void skip_local_match(void *sub, void *bus)
 {
-    return publish_message(bus, msg, true, false, receivers, err);
+    myco__slow_skip_message(bus, sub);
 }
 
-int myco_bus_relay(struct myco_bus *bus, const struct myco_msg *msg, bool deliver_now,
-    size_t *receivers, struct myco_err *err)
+static void skip_remote_match(void *interest, void *bus)
 {
-    return publish_message(bus, msg, deliver_now, true, receivers, err);
+    myco__credit_add_missed(bus, interest, 1);
+}
+
+void myco_bus_report_loss(struct myco_bus *bus, struct myco_slice subject)
+{
+    if (myco_subject_check_lenient(subject, true, NULL)) return; /* It matches no pattern. */
+    myco_trie_match(bus->local_trie, subject, skip_local_match, bus);
+    myco_trie_match(bus->remote_trie, subject, skip_remote_match, bus);
+    myco__count_missed_by_offline_peers(bus, subject);
 }
 
 /* Tells a requester that nobody here subscribes, so that it need not wait for a reply. */
@@ -283,7 +292,7 @@ static void send_no_responders(struct myco_bus *bus, uint64_t to, struct myco_sl
     if (!myco__peer_supports(bus, to, MYCO_MESSAGE_NO_RESPONDERS)) return;
     myco__write_subject(&payload, reply);
     /* If this notice is lost, the request simply times out. */
-    myco__bus_send(bus, to, MYCO_MESSAGE_NO_RESPONDERS, &payload);
+    (void)myco__bus_send(bus, to, MYCO_MESSAGE_NO_RESPONDERS, &payload);
 }
 
 void myco__no_responders_receive(struct myco_bus *bus, uint64_t from, struct myco_slice payload)
@@ -305,9 +314,8 @@ static void drop_message_with_long_subject(struct myco_bus *bus, uint64_t from)
             "dropping messages whose subject exceeds 255 bytes: set the option long_subjects",
             "node=%016llx", (unsigned long long)from);
     bus->warned_long_subject = true;
-    MYCO_METRIC_ADD(bus->env->metrics, DROPPED, bus->chosen.count);
     for (size_t i = 0; i < bus->chosen.count; i++)
-        myco__slow_report_gap(bus, bus->chosen.items[i], 1);
+        myco__slow_skip_message(bus, bus->chosen.items[i]);
     bus->chosen.count = 0;
 }
 

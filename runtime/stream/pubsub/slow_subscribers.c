@@ -277,6 +277,12 @@ void myco__slow_report_gap(struct myco_bus *bus, struct myco_bus_sub *sub, uint6
     schedule_drain(bus, sub);
 }
 
+void myco__slow_skip_message(struct myco_bus *bus, struct myco_bus_sub *sub)
+{
+    count_dropped(bus, sub, 1);
+    myco__slow_report_gap(bus, sub, 1);
+}
+
 void myco_bus_set_queue_limit(struct myco_bus_sub *sub, enum myco_slow slow, size_t waiting_max)
 {
     sub->slow_action = slow;

@@ -121,6 +121,52 @@ static void test_topics(void)
         MYCO_ETOOBIG, "and the new options");
 }
 
+struct subscriber {
+    struct myco_sub *sub;
+    unsigned received, expected;
+};
+
+static void count_message(const struct myco_msg *msg, void *data)
+{
+    (void)msg;
+    __atomic_add_fetch(&((struct subscriber *)data)->received, 1, __ATOMIC_RELAXED);
+}
+
+static bool acknowledge_until_complete(void *data)
+{
+    struct subscriber *subscriber = data;
+    myco_sub_ack(subscriber->sub, 1);
+    return __atomic_load_n(&subscriber->received, __ATOMIC_RELAXED) == subscriber->expected;
+}
+
+static void relay_all(const struct myco_relay_message *messages, size_t count)
+{
+    struct batch batch = {messages, count};
+    if (myco_wait_ready_async(node, 0, start_batch, &batch) || kit_result_wait(&batch.result))
+        bail_out("cannot relay the messages");
+}
+
+static void test_subscribers(void)
+{
+    static struct subscriber subscriber;
+    struct myco_subscribe_options options = {
+        .size = sizeof options, .window = 1, .slow = MYCO_SLOW_BLOCK, .waiting_max = 1};
+    struct myco_relay_message messages[5];
+    if (myco_subscribe_with(
+            node, "log.>", &options, count_message, &subscriber, &subscriber.sub, &err))
+        bail_out("%s", err.message);
+    relay_all(&(struct myco_relay_message){MESSAGE("log.*", "x"), .stored_subject = "log.a"}, 1);
+    subscriber.expected = 1;
+    ok(kit_poll(acknowledge_until_complete, &subscriber, KIT_WAIT_MS),
+        "a subscriber receives a relayed message whose subject has a wildcard");
+    for (size_t i = 0; i < 5; i++) messages[i] = (struct myco_relay_message){MESSAGE("log.a", "x")};
+    subscriber.expected = __atomic_load_n(&subscriber.received, __ATOMIC_RELAXED) + 5;
+    relay_all(messages, 5);
+    ok(kit_poll(acknowledge_until_complete, &subscriber, KIT_WAIT_MS),
+        "a blocking subscriber receives a batch that exceeds its queue");
+    myco_unsubscribe(subscriber.sub, NULL, NULL);
+}
+
 int main(void)
 {
     node = kit_single("solo");
@@ -128,6 +174,7 @@ int main(void)
         myco_stream_set_subjects(stream, "log.>", 0, &err))
         bail_out("%s", err.message);
     test_batches();
+    test_subscribers();
     test_topics();
     myco_close(node);
     return plan_done();

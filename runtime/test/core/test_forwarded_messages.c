@@ -1,0 +1,342 @@
+/* Messages that the core forwards to subscribers after it has accepted them: those of streams,
+ * outboxes and committed writes, and its own notices. A subscriber with slow=block delays them, but
+ * does not cost the other subscribers their messages, and every loss is reported as a gap. */
+#include "core/bus/bus_internal.h"
+#include "core/client/op.h"
+#include "core/outbox/lanes.h"
+#include "core/schedule/schedule.h"
+#include "core/serve/batch_codec.h"
+#include "data_kit.h"
+#include "stream/pubsub/bus.h"
+
+#define LARGE_SIZE    (256 * 1024)
+#define TIMEOUT_MS    2000
+#define PUBLISHES_MAX 200
+
+struct subscriber {
+    unsigned host;
+    struct myco_bus_sub *sub;
+    bool is_stalled; /* It acknowledges nothing. */
+    uint64_t received, missed;
+    bool is_out_of_order;
+    uint8_t last_number;
+};
+
+static void on_message(const struct myco_msg *msg, void *data)
+{
+    struct subscriber *subscriber = data;
+    uint8_t number = msg->data.size ? *(const uint8_t *)msg->data.data : 0;
+    subscriber->is_out_of_order |= number < subscriber->last_number;
+    subscriber->last_number = number;
+    subscriber->received++;
+    if (!subscriber->is_stalled) myco_bus_ack(core_of(subscriber->host)->bus, subscriber->sub, 1);
+}
+
+static void on_gap(uint64_t missed, bool ended, void *data)
+{
+    (void)ended;
+    ((struct subscriber *)data)->missed += missed;
+}
+
+static void subscribe(struct subscriber *subscriber, unsigned host, const char *pattern, bool stall)
+{
+    struct myco_sub_options options = {.window = 1000, .gap = on_gap, .waiting_max = 1 << 30};
+    if (stall) options.window = 1, options.slow = MYCO_SLOW_BLOCK, options.waiting_max = 1000;
+    *subscriber = (struct subscriber){.host = host, .is_stalled = stall};
+    if (myco_bus_subscribe_with(core_of(host)->bus, myco_str(pattern), &options, on_message,
+            subscriber, &subscriber->sub, NULL))
+        bail_out("cannot subscribe");
+    run_for(100);
+}
+
+static void resume(struct subscriber *subscriber)
+{
+    subscriber->is_stalled = false;
+    myco_bus_ack(core_of(subscriber->host)->bus, subscriber->sub, 1);
+    run_for(1000);
+}
+
+/* Publishes on the subscriber's node until it blocks publishers. Returns the number of messages. */
+static unsigned fill(const struct subscriber *subscriber, const char *subject)
+{
+    struct myco_msg msg = {.subject = myco_str(subject), .data = zeros(600)};
+    unsigned count = 0;
+    for (; myco_core_publish(core_of(subscriber->host), &msg, NULL, NULL) == 0; count++) run_for(1);
+    run_for(100);
+    return count;
+}
+
+static struct publish {
+    struct myco_pending_publish pending;
+    struct answer answer;
+} publishes[PUBLISHES_MAX];
+
+static void on_published(struct myco_pending_publish *pending, int status, const char *message)
+{
+    (void)message;
+    on_answer(&(struct myco_result){.status = status, .version = pending->offset},
+        &MYCO_CONTAINER(pending, struct publish, pending)->answer);
+}
+
+/* Returns a payload whose first byte is `number`, and which stays valid. */
+static struct myco_slice numbered_data(unsigned number, size_t size)
+{
+    static uint8_t bytes[PUBLISHES_MAX + LARGE_SIZE];
+    bytes[number] = (uint8_t)number;
+    return myco_bytes(bytes + number, size);
+}
+
+static void start_publish(unsigned index, struct myco_msg msg)
+{
+    publishes[index] = (struct publish){{.msg = msg, .on_done = on_published}};
+    myco_core_publish_or_enqueue(core_of(0), &publishes[index].pending);
+}
+
+static void publish_numbered(unsigned number, size_t size)
+{
+    start_publish(number, (struct myco_msg){myco_str("s"), .data = numbered_data(number, size)});
+}
+
+static unsigned count_successes(unsigned count)
+{
+    unsigned successes = 0;
+    for (unsigned i = 0; i < count; i++)
+        successes += publishes[i].answer.calls == 1 && publishes[i].answer.status == 0;
+    return successes;
+}
+
+static void start_with_stream(void)
+{
+    node_options.timeout_ms = TIMEOUT_MS;
+    scenario_start();
+    open_septum("events", "hyphae=1 replicas=0", "s");
+}
+
+static void test_stored_messages_wait(unsigned slow_host, unsigned count, size_t size)
+{
+    struct subscriber slow, fast;
+    start_with_stream();
+    subscribe(&slow, slow_host, "s", true);
+    subscribe(&fast, 2, "s", false);
+    for (unsigned i = 0; i < count; i++) {
+        publish_numbered(i, size);
+        run_for(10);
+    }
+    run_for(500);
+    ok(count_successes(count) < count, "publishers to a stream wait for a subscriber on node %u",
+        slow_host);
+    resume(&slow);
+    is_int(count_successes(count), count, "and succeed when it resumes");
+    is_int(slow.received, count, "the blocking subscriber receives every message");
+    is_int(fast.received, count, "so does the other one");
+    ok(!slow.is_out_of_order && !fast.is_out_of_order && !slow.missed, "in order, without a gap");
+    scenario_stop();
+}
+
+static void test_stored_message_outlasts_timeout(void)
+{
+    struct subscriber slow, fast;
+    start_with_stream();
+    subscribe(&slow, 0, "s", true);
+    subscribe(&fast, 1, "s", false);
+    unsigned filled = fill(&slow, "s");
+    publish_numbered(0, 100);
+    run_for(TIMEOUT_MS + 500);
+    ok(count_successes(1) == 1 && publishes[0].answer.version == 1,
+        "after the timeout, a stored message's publish succeeds with its offset");
+    is_int(fast.received, filled + 1, "the subscriber with capacity receives it");
+    resume(&slow);
+    is_int(slow.received, filled + 1, "the blocking subscriber receives it when it resumes");
+
+    slow.is_stalled = true;
+    fill(&slow, "s");
+    publish_numbered(0, 100);
+    run_for(500);
+    scenario_stop();
+    is_int(count_successes(1), 1, "a stored message's publish also succeeds if the node closes");
+}
+
+/* Sends 40 MiB within the timeout, so that only the memory limit ends the wait. */
+static void test_memory_is_bounded(unsigned slow_host)
+{
+    const unsigned count = 160;
+    struct subscriber slow, fast;
+    node_options.timeout_ms = 10000;
+    scenario_start();
+    subscribe(&slow, slow_host, "s", true);
+    subscribe(&fast, 0, "s", false);
+    for (unsigned i = 0; i < count; i++) {
+        core_publish_committed(
+            core_of(0), &(struct myco_msg){myco_str("s"), .data = numbered_data(i, LARGE_SIZE)});
+        run_for(10);
+    }
+    ok(fast.received >= count - 64, "at most 16 MiB wait for a subscriber on node %u", slow_host);
+    run_for(11000);
+    is_int(fast.received, count, "the subscriber with capacity receives every message");
+    ok(myco_bus_unhandled_count(slow.sub) <= 66, "the stalled subscriber's queue is bounded");
+    resume(&slow);
+    ok(slow.missed > 0 && slow.received + slow.missed == count, "its loss is reported as a gap");
+    ok(!slow.is_out_of_order && !fast.is_out_of_order, "messages stay in order");
+    scenario_stop();
+}
+
+static void test_unpublishable_message(void)
+{
+    struct subscriber near, far;
+    start_with_stream();
+    subscribe(&near, 0, "s", false);
+    subscribe(&far, 1, "s", false);
+    start_publish(0, (struct myco_msg){myco_str("s"), .reply = myco_str("not..valid")});
+    is_int(await(&publishes[0].answer), 0, "a stream stores a message with a malformed reply");
+    run_for(1000);
+    ok(near.missed == 1 && far.missed == 1, "subscribers, who cannot receive it, get a gap");
+    scenario_stop();
+}
+
+static void on_committed(const struct myco_result *results, size_t count, void *answer)
+{
+    (void)count;
+    on_answer(results, answer);
+}
+
+static void start_commit(uint64_t septum, struct myco_slice data, struct answer *answer)
+{
+    struct myco_change change = {.kind = MYCO_CHANGE_PUT, .key = myco_str("k")};
+    struct myco_buf bytes = {0};
+    core_change_list_encode(&(const struct myco_change *){&change}, 1, &bytes);
+    if (core_outbox_list_write(
+            &(struct myco_outbox_item){"s", .data = data}, 1, false, &bytes, NULL))
+        bail_out("cannot encode the outbox item");
+    myco_core_commit(core_of(0), septum, myco_buf_as_slice(&bytes), 0, NULL, on_committed, answer);
+    myco_buf_free(&bytes);
+}
+
+static void test_outbox(void)
+{
+    struct answer answer = {0};
+    unsigned count = 0;
+    struct subscriber slow, fast;
+    node_options.timeout_ms = 10000;
+    scenario_start();
+    open_septum("events", "hyphae=1 replicas=0", "s");
+    uint64_t septum = open_septum("orders", "kind=durable hyphae=1 replicas=0", NULL);
+    subscribe(&slow, primary_host(septum), "s", true);
+    subscribe(&fast, primary_host(septum), "s", false);
+    for (; count < PUBLISHES_MAX; count++) {
+        start_commit(septum, numbered_data(count, LARGE_SIZE), &answer);
+        if (await(&answer)) break;
+    }
+    is_int(
+        answer.status, MYCO_ENOSPC, "an outbox waits for a blocking subscriber until it is full");
+    run_for(1000);
+    resume(&slow);
+    run_for(10000);
+    is_int(slow.received, count, "the subscriber then receives every message");
+    is_int(fast.received, count, "and the other subscriber misses nothing");
+    ok(!slow.is_out_of_order && !fast.is_out_of_order, "its messages stay in order");
+    scenario_stop();
+}
+
+static myco_result_cb on_delivered;
+
+static void lose_reply(const struct myco_result *result, void *lane)
+{
+    if (result->status) bail_out("the delivery failed: %s", result->message);
+    on_delivered(&(struct myco_result){.status = MYCO_ETIMEDOUT, .message = "timed out"}, lane);
+}
+
+static bool intercept_delivery(void *data)
+{
+    const struct core_replica *replica = data;
+    if (!replica->outbox) return false;
+    MYCO_MAP_EACH (struct core_lane, lane, &replica->outbox->lanes) {
+        if (!lane->op) continue;
+        on_delivered = lane->op->cb;
+        lane->op->cb = lose_reply;
+        return true;
+    }
+    return false;
+}
+
+static void test_outbox_loses_reply(void)
+{
+    struct subscriber subscriber;
+    struct answer answer = {0};
+    start_with_stream();
+    uint64_t septum = open_septum("orders", "kind=durable hyphae=1 replicas=0", NULL);
+    subscribe(&subscriber, 0, "s", false);
+    start_commit(septum, zeros(1), &answer);
+    run_until(intercept_delivery, primary_of(septum), "a delivery");
+    run_for(2000);
+    ok(subscriber.received == 0 && subscriber.missed == 1,
+        "a message that an outbox stores without learning of it is reported as a gap");
+    scenario_stop();
+}
+
+static void test_exhausted_notice(void)
+{
+    struct subscriber slow, fast;
+    scenario_start();
+    uint64_t stream = open_stream("events", "");
+    subscribe(&slow, primary_host(stream), "*.exhausted", true);
+    subscribe(&fast, 0, "_stream.exhausted", false);
+    fill(&slow, "other.exhausted");
+    append(stream, "a", zeros(1));
+    struct core_consumer *consumer =
+        join_group(stream, "g", (struct myco_consume_options){.attempts = 1, .ack_ms = 100});
+    fetch(consumer, 1, 1000);
+    run_for(2000);
+    is_int(fast.received, 1, "a blocked subscriber does not suppress _stream.exhausted");
+    scenario_stop();
+}
+
+static void test_job_announcement(void)
+{
+    struct myco_schedule push = {.verb = MYCO_SCHEDULE_PUSH, .queue = "q"};
+    struct subscriber slow[CORE_TRIO], worker;
+    struct answer answer = {0};
+    scenario_start();
+    for (unsigned host = 0; host < CORE_TRIO; host++) subscribe(&slow[host], host, "*.q", true);
+    subscribe(&worker, 0, "_jobs.q", false);
+    fill(&slow[0], "other.q");
+    myco_core_schedule(core_of(0), &push, on_answer, &answer);
+    require(&answer, "push a job");
+    run_for(100);
+    ok(worker.received > 0, "a blocked subscriber does not suppress the announcement of a job");
+    scenario_stop();
+}
+
+static void ignore_message(const struct myco_msg *msg, void *data)
+{
+    (void)msg, (void)data;
+}
+
+/* No event reports that the queue for subscribers without a window has capacity again. */
+static void test_full_delivery_queue(void)
+{
+    struct myco_msg msg = {myco_str("s"), .data = zeros(LARGE_SIZE)};
+    struct myco_bus_sub *sub;
+    scenario_start();
+    myco_bus_subscribe(
+        core_of(0)->bus, msg.subject, myco_str(""), ignore_message, NULL, &sub, NULL);
+    while (myco_core_publish(core_of(0), &msg, NULL, NULL) == 0) continue;
+    start_publish(0, msg);
+    is_int(await(&publishes[0].answer), 0, "a publish resumes when the delivery queue has drained");
+    scenario_stop();
+}
+
+int main(void)
+{
+    test_stored_messages_wait(0, 10, 600);
+    test_stored_messages_wait(1, 48, LARGE_SIZE);
+    test_stored_message_outlasts_timeout();
+    test_memory_is_bounded(0);
+    test_memory_is_bounded(1);
+    test_unpublishable_message();
+    test_outbox();
+    test_outbox_loses_reply();
+    test_exhausted_notice();
+    test_job_announcement();
+    test_full_delivery_queue();
+    return plan_done();
+}

@@ -57,7 +57,7 @@ static void apply_command(uint64_t index, uint64_t term, struct myco_slice comma
     (void)term;
     if (core->failed) return;
     core_note_activity(core);
-    myco_command_read_header(command, &head);
+    (void)myco_command_read_header(command, &head); /* myco_state_apply() rejects a bad one. */
     core->applying_command_kind = head.kind;
     int is_unknown_command = myco_state_apply(core->state, command, &result);
     core->applying_command_kind = 0;

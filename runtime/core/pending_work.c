@@ -84,8 +84,8 @@ static void add_primary(struct core_replica *replica, struct core_pending_work *
     const struct myco_shard *shard = replica->shard;
     const struct myco_septum_record *septum = core_septum_of(replica);
     if (!septum || !core_replica_is_primary(replica)) return;
-    core_write_buffer_move_to_table(replica);
-    if (replica->loading_epoch || !myco_shard_is_serving(shard) || myco_shard_is_sealed(shard) ||
+    if (!core_write_buffer_move_to_table(replica) || replica->loading_epoch ||
+        !myco_shard_is_serving(shard) || myco_shard_is_sealed(shard) ||
         myco_shard_applied_offset(shard) < myco_shard_last_offset(shard)) {
         CORE_WORK_IN_PROGRESS(work, "a write to %s is not committed yet", septum->name);
         return;

@@ -15,7 +15,8 @@ static void reset_policies(struct myco_core *core, const struct myco_state *old_
     const struct myco_policy_engine *engine = &core->options.policy;
     for (int kind = 0; engine->set && kind < MYCO_POLICY_KIND_COUNT; kind++)
         if (myco_state_policy(old_state, kind))
-            engine->set(kind, "", myco_bytes(NULL, 0), NULL, engine->data);
+            /* An empty source selects the built-in policy, which cannot fail. */
+            (void)engine->set(kind, "", myco_bytes(NULL, 0), NULL, engine->data);
 }
 
 void myco_core_abandon(struct myco_core *core, void (*on_closed)(void *data), void *data)

@@ -101,7 +101,8 @@ int myco__dir_put_file(struct myco_dir *dir, const char *path, struct myco_slice
     if (result == 0)
         result = error_code(myco_os_tree_rename(
             dir->tree, temp_path, path, MYCO_OS_CREATE | exclusive | dir->change_flags));
-    if (result < 0) myco_os_tree_remove(dir->tree, temp_path, MYCO_OS_TEMPORARY);
+    /* If the removal fails too, remove_if_old() deletes the file at a later start. */
+    if (result < 0) (void)myco_os_tree_remove(dir->tree, temp_path, MYCO_OS_TEMPORARY);
     return result;
 }
 
@@ -238,7 +239,7 @@ static int remove_if_old(const char *name, const struct myco_os_file_info *info,
     if (info->type == MYCO_OS_REGULAR_FILE &&
         info->modified_ns < (int64_t)myco_os_wall_ns() - TEMP_AGE_MAX_NS &&
         (size_t)snprintf(path, sizeof path, TEMP_DIR "/%s", name) < sizeof path)
-        myco_os_tree_remove(tree, path, MYCO_OS_TEMPORARY);
+        (void)myco_os_tree_remove(tree, path, MYCO_OS_TEMPORARY); /* The next start retries. */
     return 0;
 }
 
@@ -268,7 +269,8 @@ int myco__dir_open(struct myco_dir *dir, const char *root, struct myco_err *err)
     if (result < 0) return myco_err_sys(err, -result, "cannot create directory %s", root);
     result = myco_os_tree_open(root, &dir->tree);
     if (result < 0) return myco_err_sys(err, -result, "cannot open directory %s", root);
-    myco_os_tree_list(dir->tree, TEMP_DIR, remove_if_old, dir->tree);
+    /* The directory may not exist, and old temporary files only take space. */
+    (void)myco_os_tree_list(dir->tree, TEMP_DIR, remove_if_old, dir->tree);
     return 0;
 }
 

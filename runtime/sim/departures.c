@@ -36,7 +36,8 @@ static bool is_forgotten(void *data)
 }
 
 /* Returns false if the member is still needed after `ms`, for example for its last copy. */
-static bool await_forgotten(struct departure *departure, uint64_t ms, enum sim_mark mark)
+MYCO_OPTIONAL_RESULT static bool await_forgotten(
+    struct departure *departure, uint64_t ms, enum sim_mark mark)
 {
     if (!sim_run_until(departure->world, is_forgotten, departure, ms)) return false;
     sim_reach(departure->world, mark);

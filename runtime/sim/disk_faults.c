@@ -167,8 +167,7 @@ static void try_flip_bit(void *data)
     struct myco_disk *disk = myco_sim_disk(world->sim, node->host);
     struct byte_location location = {.disks = disks};
     if (disks->are_faults_stopped || !can_lose_one_disk(world)) return;
-    disk->ops->list_blocking(disk, "", pick_byte, &location);
-    if (!location.file_size) return;
+    if (disk->ops->list_blocking(disk, "", pick_byte, &location) || !location.file_size) return;
     int original_byte = read_byte(disk, &location);
     myco_sim_crash_kind(world->sim, node->host, MYCO_SIM_KILL);
     unsigned bit = (unsigned)myco_sim_random_below(&disks->random, 8);
@@ -187,7 +186,8 @@ static void try_flip_bit(void *data)
     if (was_detected) return; /* The node will get a new disk. */
     node->has_damaged_disk = false;
     if (original_byte >= 0 && read_byte(disk, &location) == (original_byte ^ 1 << bit))
-        myco_sim_disk_flip_bit(disk, location.path, location.offset, bit);
+        (void)myco_sim_disk_flip_bit(
+            disk, location.path, location.offset, bit); /* It was just read. */
 }
 
 /* Cuts the power of all machines, just after some of their disks have become slow to sync. */

@@ -420,12 +420,14 @@ static void recover_and_verify(struct diskless_run *run)
     if (!sim_run_until(world, is_one_complete_cluster, run, SIM_RECOVERY_MS))
         sim_fail(world, "the instances do not form one complete cluster");
     sim_run_for(world, STORE_LEASE_MS);
-    sim_run_until(world, has_no_pending_reads, run, SIM_RECOVERY_MS);
+    /* The count of the reads below reveals any that do not end. */
+    (void)sim_run_until(world, has_no_pending_reads, run, SIM_RECOVERY_MS);
     check_uploads_resumed(world);
     if (world->violation[0]) return;
     run->read_count = 0;
     for (size_t i = 0; i < acked_count(run); i++) read_acked_key(run, world->nodes[0].core, i);
-    sim_run_until(world, has_no_pending_reads, run, SIM_RECOVERY_MS);
+    /* The count of the reads below reveals any that do not end. */
+    (void)sim_run_until(world, has_no_pending_reads, run, SIM_RECOVERY_MS);
     if (!acked_count(run) || run->read_count != acked_count(run))
         sim_fail(world, "only %" PRIu64 " of %zu acknowledged keys can be read", run->read_count,
             acked_count(run));

@@ -294,8 +294,9 @@ static void fence_node_up(struct sim_node *node)
     struct fenced_writer *writer = &node->world->fence->writers[node->host];
     *writer = (struct fenced_writer){.node = node};
     writer->campaign = myco_core_campaign(node->core, ELECTION_NAME, on_election_state, writer);
-    myco_bus_subscribe(myco_core_bus(node->core), myco_str("fenced.*"), myco_bytes(NULL, 0),
-        on_received, writer, &writer->subscription, NULL);
+    int rc = myco_bus_subscribe(myco_core_bus(node->core), myco_str("fenced.*"),
+        myco_bytes(NULL, 0), on_received, writer, &writer->subscription, NULL);
+    MYCO_ASSERT(rc == 0);
 }
 
 /* Resets the node's writer. The core frees the handles, and the epoch is lost as in a crash. */

@@ -212,7 +212,7 @@ void sim_latency_run_scenarios(struct sim_world *world)
     run_slow_scenario(latency, kind == 0 ? 0 : SLOW_FSYNC_MS, kind == 1 ? 0 : SLOW_RTT_MS);
     run_hung_disk_scenario(
         latency, (enum victim_role)myco_sim_random_below(&latency->random, VICTIM_COUNT));
-    await_healthy_or_fail(latency, "after a disk came back");
+    (void)await_healthy_or_fail(latency, "after a disk came back"); /* It reports a violation. */
 }
 
 static void on_lease_changed(const struct myco_result *result, void *data)

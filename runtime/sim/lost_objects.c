@@ -47,12 +47,14 @@ static void damage_object(struct backup_object_damage_plan *plan, const char *ke
 {
     struct myco_disk *disk = plan->disk;
     struct myco_sim_random *random = myco_sim_random(plan->world->sim);
+    bool is_damaged;
     if (plan->fault == CORRUPT_RANDOM)
-        myco_sim_disk_flip_bit(disk, key, myco_sim_random_below(random, size), 1);
+        is_damaged = myco_sim_disk_flip_bit(disk, key, myco_sim_random_below(random, size), 1);
     else if (plan->fault == TRUNCATE_RANDOM)
-        disk->ops->put_blocking(disk, key, myco_str("MYC"), 0);
+        is_damaged = disk->ops->put_blocking(disk, key, myco_str("MYC"), 0) == 0;
     else
-        disk->ops->remove(disk, key);
+        is_damaged = disk->ops->remove(disk, key) == 0;
+    if (!is_damaged) sim_fail(plan->world, "cannot damage the object %s", key);
 }
 
 void sim_damage_objects(struct sim_world *world)
@@ -63,7 +65,8 @@ void sim_damage_objects(struct sim_world *world)
         .fault = seed / 2 % FAULT_COUNT};
     char key[128];
     if (!sim_has_feature(world, SIM_LOST_OBJECTS) || world->violation[0]) return;
-    plan.disk->ops->list_blocking(plan.disk, "", choose_objects_to_damage, &plan);
+    if (plan.disk->ops->list_blocking(plan.disk, "", choose_objects_to_damage, &plan))
+        sim_fail(world, "cannot list the object store");
     struct myco_reader in = myco_reader(plan.keys.data, plan.keys.size);
     while (myco_read_left(&in)) {
         myco_read_str(&in, key, sizeof key);

@@ -42,7 +42,8 @@ static void on_keys_listed(
 static void open_store_checker(struct store_checker *walk, struct sim_world *world)
 {
     *walk = (struct store_checker){.world = world, .disk = myco_sim_shared_disk(world->sim, 0)};
-    walk->disk->ops->list_blocking(walk->disk, "m/", on_keys_listed, walk);
+    if (walk->disk->ops->list_blocking(walk->disk, "m/", on_keys_listed, walk))
+        sim_fail(world, "cannot list the manifests");
 }
 
 static void free_store_checker(struct store_checker *walk)
@@ -127,8 +128,8 @@ static void check_chain_position(
             (unsigned long long)manifest->epoch, (unsigned long long)manifest->sequence);
         return;
     }
-    if (index + 1 < walk->key_count)
-        myco_manifest_key_parse(walk->keys[index + 1], &next_epoch, &next_sequence);
+    if (index + 1 < walk->key_count) /* A malformed key is reported when the walk reaches it. */
+        (void)myco_manifest_key_parse(walk->keys[index + 1], &next_epoch, &next_sequence);
     if (sequence == 0 && (!manifest->is_seal || manifest->sealed_by != epoch))
         sim_fail(walk->world, "%s is not a claim", key);
     if (sequence > 0 && manifest->is_seal && next_epoch == epoch)
@@ -307,7 +308,8 @@ size_t sim_store_check_orphans(struct sim_world *world)
     struct myco_manifest manifest = {0};
     open_store_checker(&walk, world);
     data_walk.disk = walk.disk;
-    data_walk.disk->ops->list_blocking(data_walk.disk, "d/", on_keys_listed, &data_walk);
+    if (data_walk.disk->ops->list_blocking(data_walk.disk, "d/", on_keys_listed, &data_walk))
+        sim_fail(world, "cannot list the data objects");
     bool has_manifest = read_newest_manifest(&walk, &manifest);
     for (size_t i = 0; has_manifest && i < data_walk.key_count; i++)
         if (!manifest_lists_object(&manifest, data_walk.keys[i]) &&
@@ -342,7 +344,8 @@ static void flush_delayed_uploads(struct sim_world *world)
         struct myco_core *core = world->nodes[i].core;
         if (!core || core->backup->flush_cb || !has_long_upload_delay(core->backup)) continue;
         world->policy_effects.forced_upload = true;
-        core_backup_begin_flush(core, false, UINT64_MAX, on_uploaded, NULL);
+        /* The checks read the manifest, whether or not an upload was needed. */
+        (void)core_backup_begin_flush(core, false, UINT64_MAX, on_uploaded, NULL);
     }
 }
 

@@ -123,7 +123,8 @@ static uint64_t read_event_count(const struct myco_event *event)
     msgpack_unpacked_init(&doc);
     if (msgpack_unpack_next(&doc, event->fields.data, event->fields.size, NULL) ==
         MSGPACK_UNPACK_SUCCESS)
-        myco_doc_to_u64(myco_doc_get(&doc.data, "count"), &event_count);
+        /* An event without this field counts once. */
+        (void)myco_doc_to_u64(myco_doc_get(&doc.data, "count"), &event_count);
     msgpack_unpacked_destroy(&doc);
     return event_count;
 }

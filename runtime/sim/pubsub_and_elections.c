@@ -240,12 +240,13 @@ static void pubsub_workload_on_node_up(struct sim_node *node)
     for (unsigned i = 0; i < node->world->options.nodes; i++)
         subscriber->saw_old_version_node |= node->world->nodes[i].is_old_version;
     struct myco_sub_options options = {.gap = on_gap};
-    myco_bus_subscribe_with(
+    int rc = myco_bus_subscribe_with(
         bus, myco_str("events.*"), &options, on_received, subscriber, &subscriber->plain_sub, NULL);
     /* Only odd hosts join the queue group, or every message would go to a local member. */
-    if (node->world->options.nodes == 1 || node->host % 2)
-        myco_bus_subscribe(bus, myco_str("events.>"), myco_str("group"), on_group_message,
+    if (rc == 0 && (node->world->options.nodes == 1 || node->host % 2))
+        rc = myco_bus_subscribe(bus, myco_str("events.>"), myco_str("group"), on_group_message,
             subscriber, &subscriber->group_sub, NULL);
+    MYCO_ASSERT(rc == 0);
     for (unsigned election = 0; election < ELECTION_COUNT; election++) {
         events->candidates[node->host][election] =
             (struct candidate){.node = node, .election_index = election};

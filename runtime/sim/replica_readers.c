@@ -134,7 +134,7 @@ static void on_written(const struct myco_result *result, void *data)
         check_version(call, "a put", result->version);
         readers->writes++;
         for (unsigned host = 0; host < readers->world->options.nodes; host++)
-            read_directly(readers, host, call->key);
+            (void)read_directly(readers, host, call->key); /* A closed gate is not an error. */
     }
     end_call(call);
 }

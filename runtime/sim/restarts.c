@@ -210,7 +210,9 @@ static void apply_damage(struct restarts_run *run, struct myco_disk *disk, enum 
     case TORN_STREAM_FILES: sim_segments_truncate(disk, &run->random); break;
     case LOST_STREAM_FILES: myco_sim_disk_delete_by_prefix(disk, "streams/"); break;
     case OLDER_STREAM_FILES: myco_sim_disk_roll_back(disk, backup, "streams/"); break;
-    default: myco_sim_disk_flip_bit(disk, segment, offset, (unsigned)random_between(run, 0, 7));
+    default:
+        /* An empty segment has no bit to flip, and the node then restarts undamaged. */
+        (void)myco_sim_disk_flip_bit(disk, segment, offset, (unsigned)random_between(run, 0, 7));
     }
 }
 
@@ -253,7 +255,8 @@ static void damage_one_disk(struct restarts_run *run)
     sim_run_for(world, random_between(run, 100, 600));
     append_messages(run);
     if (!has_violation(run)) {
-        disk->ops->list_blocking(disk, "journal/", find_newest_segment, &segment_path);
+        /* If an injected fault fails the listing, no file is chosen. */
+        (void)disk->ops->list_blocking(disk, "journal/", find_newest_segment, &segment_path);
         kill_nodes(run, victim_host, outage);
         myco_sim_note(world->sim, victim_host, "restarts %s, with %s", outage_names[outage],
             damage_names[damage]);

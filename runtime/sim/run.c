@@ -399,7 +399,7 @@ void sim_await_recovery(
 
 void sim_run_for(struct sim_world *world, uint64_t ms)
 {
-    sim_run_until(world, NULL, NULL, ms);
+    (void)sim_run_until(world, NULL, NULL, ms); /* Without a condition, the time always passes. */
 }
 
 bool sim_all_nodes_ready(struct sim_world *world)

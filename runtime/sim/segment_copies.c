@@ -41,7 +41,8 @@ struct myco_slice sim_copy_bytes(
     const struct sim_world *world, const struct sim_segment *segment, unsigned place)
 {
     struct myco_slice bytes;
-    myco_sim_disk_peek(disk_of(world, place), key_of(world, segment, place), &bytes);
+    /* A missing copy is empty. */
+    (void)myco_sim_disk_peek(disk_of(world, place), key_of(world, segment, place), &bytes);
     return bytes;
 }
 

@@ -89,7 +89,9 @@ static const struct sim_segment *report_damage(
             damaged = tracked;
         }
         if (checks_store && tracked->copies[sim_store_place(world)].is_damaged) {
-            core_stream_on_corrupt_object(replica, segment->record.last, segment->record.name);
+            /* The checker of the copies judges whether the segment is lost. */
+            (void)core_stream_on_corrupt_object(
+                replica, segment->record.last, segment->record.name);
             damaged = tracked;
         }
     }

@@ -116,6 +116,7 @@ static void truncate_random_files(
 
 void sim_segments_truncate(struct myco_disk *disk, struct myco_sim_random *random)
 {
-    disk->ops->list_blocking(
+    /* If an injected fault fails the listing, no file is chosen. */
+    (void)disk->ops->list_blocking(
         disk, "streams/", truncate_random_files, &(struct truncation_context){disk, random});
 }

@@ -90,7 +90,7 @@ static void set_policies(struct sim_shard_transfers *moves)
     snprintf(policy->name, sizeof policy->name, "round-%u", moves->round);
     myco_buf_clear(&policy->source);
     myco_buf_bytes(&policy->source, source, strlen(source));
-    sim_apply_initial_policies(moves->world);
+    (void)sim_apply_initial_policies(moves->world); /* It reports its own violation. */
 }
 
 /* Sends a put, delete or list edit. The result is unchecked, except that replicas must agree. */

@@ -138,7 +138,8 @@ static void run_with_faults(struct sim_store_mistakes *stores, bool (*invariant)
         .store_outage_ms = 2000,
         .down_hosts_max = 1};
     if (world->options.inject_faults) myco_sim_fault_schedule(world->sim, &nemesis);
-    sim_run_until(world, invariant, stores, FAULT_DURATION_MS);
+    /* The condition only checks an invariant, so the time is expected to pass. */
+    (void)sim_run_until(world, invariant, stores, FAULT_DURATION_MS);
     myco_sim_heal(world->sim);
 }
 

@@ -369,7 +369,9 @@ void sim_streams_verify(struct sim_world *world)
         /* Checks the messages not checked yet. The read loads a segment if one is needed. */
         while (!check_stored_messages(streams, sim_find_partition(world, streams->stream.id, i))) {
             struct myco_stream_entry entry;
-            sim_read_message(world, streams->stream.id, i, streams->checked_offsets[i] + 1, &entry);
+            /* The next check notices a message that does not exist. */
+            (void)sim_read_message(
+                world, streams->stream.id, i, streams->checked_offsets[i] + 1, &entry);
             if (world->violation[0]) break;
         }
     for (uint64_t i = 1; i <= streams->message_count && streams->seen_counts; i++)

@@ -225,7 +225,7 @@ static void send_message(struct myco_bootstrap *bootstrap, uint64_t to, uint8_t 
     bootstrap->options.send(to, &out, bootstrap->options.data);
 }
 
-static int form_cluster(struct myco_bootstrap *bootstrap)
+static void form_cluster(struct myco_bootstrap *bootstrap)
 {
     struct bootstrap_promise *promise = &bootstrap->promise;
     struct myco_raft_server servers[EXPECTED_NODES_MAX];
@@ -238,12 +238,10 @@ static int form_cluster(struct myco_bootstrap *bootstrap)
     /* Even a failed write may leave the configuration on disk, so the list can no longer be
      * withdrawn. The Raft log reports the error, and on_tick() retries. */
     promise->is_formed = true;
-    int rc = myco_raft_log_bootstrap(bootstrap->options.log, servers, count, &err);
-    if (rc) return rc;
-    save_bootstrap_promise(bootstrap);
+    if (myco_raft_log_bootstrap(bootstrap->options.log, servers, count, &err)) return;
+    (void)save_bootstrap_promise(bootstrap); /* A restart infers `is_formed` from the Raft log. */
     MYCO_INFO(bootstrap->options.env->log, "nodosum", "the cluster is formed", "voters=%u", count);
     bootstrap->options.on_formed(bootstrap->options.data);
-    return 0;
 }
 
 static void withdraw_proposal(struct myco_bootstrap *bootstrap)
@@ -428,7 +426,8 @@ void myco_bootstrap_receive(
     } else if (type == RELEASE && promise->nonce == nonce && promise->proposer == from &&
                !promise->is_formed) {
         memset(promise, 0, sizeof *promise);
-        save_bootstrap_promise(bootstrap);
+        /* If the file remains, the proposer releases the promise again after a restart. */
+        (void)save_bootstrap_promise(bootstrap);
     }
 }
 
@@ -451,7 +450,8 @@ int myco_bootstrap_new(const struct myco_bootstrap_options *options,
     bool has_pending_promise = promise->nonce && !promise->is_formed;
     if (has_pending_promise && !myco_raft_log_is_empty(options->log)) {
         promise->is_formed = true; /* The last run wrote the Raft configuration, then stopped. */
-        save_bootstrap_promise(bootstrap);
+        (void)save_bootstrap_promise(
+            bootstrap); /* After a failure, the next start does the same. */
     } else if (has_pending_promise && promise->proposer == options->self) {
         withdraw_proposal(bootstrap); /* Others may have dropped it while this node was down. */
     }

@@ -5,11 +5,14 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
+#include "env/completion.h"
 #include "wire/message.h"
 
 #define WARN_INTERVAL_MS         5000 /* Needed as old releases resend rejected commands forever. */
 #define COMMAND_TICK_INTERVAL_MS 50
 #define RESEND_MS                250 /* A command that is not committed by then is sent again. */
+/* Commands that wait for the JOIN leave this part of the window free for its attempts. */
+#define JOIN_RESERVE 64
 
 struct pending_command {
     struct myco_list link;
@@ -53,7 +56,7 @@ static void complete_command(struct myco_commands *commands, struct pending_comm
 {
     myco_list_remove(&pending->link);
     commands->pending_count--;
-    if (pending->cb) pending->cb(result, pending->data);
+    if (pending->cb) MYCO_COMPLETE(pending->cb, pending->data, result);
     myco_buf_free(&pending->body);
     myco_free(pending);
 }
@@ -137,10 +140,9 @@ static const struct myco_member_record *own_record(const struct myco_commands *c
     return record && record->generation == commands->generation ? record : NULL;
 }
 
-static bool awaits_join(const struct myco_commands *commands, const struct pending_command *pending)
+static bool awaits_join(const struct myco_commands *commands, uint8_t kind)
 {
-    return commands->events.state && !own_record(commands) &&
-           !myco_command_precedes_join(pending->kind);
+    return commands->events.state && !own_record(commands) && !myco_command_precedes_join(kind);
 }
 
 static const struct myco_command_result dropped_result = {.status = MYCO_EUNKNOWN,
@@ -167,7 +169,7 @@ static void send_to_leader(struct myco_commands *commands, struct pending_comman
     uint64_t leader = myco_commands_leader(commands);
     struct myco_buf command = {0};
     skip_retired_sequences(commands);
-    if (!leader || pending->rejection.status || awaits_join(commands, pending)) return;
+    if (!leader || pending->rejection.status || awaits_join(commands, pending->kind)) return;
     myco_command_begin(
         &command, pending->kind, commands->self, commands->generation, pending->sequence);
     myco_buf_append(&command, &pending->body);
@@ -184,6 +186,7 @@ static void send_to_leader(struct myco_commands *commands, struct pending_comman
 int myco_commands_submit(struct myco_commands *commands, uint8_t kind, struct myco_buf *body,
     uint64_t timeout_ms, myco_command_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     const struct myco_state *state = commands->events.state;
     if (state && !myco_state_feature(state, myco_command_feature(kind))) {
         myco_buf_free(body);
@@ -193,7 +196,8 @@ int myco_commands_submit(struct myco_commands *commands, uint8_t kind, struct my
         myco_list_empty(&commands->pending)
             ? commands->sequence + 1
             : MYCO_CONTAINER(commands->pending.next, struct pending_command, link)->sequence;
-    if (commands->sequence + 1 - oldest >= MYCO_COMMANDS_PENDING_MAX || body->failed) {
+    uint64_t reserve = awaits_join(commands, kind) ? JOIN_RESERVE : 0;
+    if (commands->sequence + 1 - oldest + reserve >= MYCO_COMMANDS_PENDING_MAX || body->failed) {
         myco_buf_free(body);
         return MYCO_EFULL;
     }
@@ -227,7 +231,7 @@ void myco_commands_on_applied(struct myco_commands *commands,
     skip_retired_sequences(commands);
     if (!pending || (result->is_duplicate && pending->rejection.status)) return;
     /* A snapshot may have hidden that an earlier copy of a rejected command was applied. */
-    bool was_dropped = result->status == MYCO_EDENIED && awaits_join(commands, pending);
+    bool was_dropped = result->status == MYCO_EDENIED && awaits_join(commands, pending->kind);
     complete_command(commands, pending, was_dropped ? &dropped_result : result);
     if (head->kind != MYCO_COMMAND_JOIN) return;
     MYCO_LIST_EACH (item, &commands->pending) {

@@ -25,11 +25,11 @@ struct myco_controller *myco_controller_new(const struct myco_controller_options
     struct myco_controller *controller = myco_alloc(sizeof *controller);
     controller->options = *options;
     controller->options.unresponsive_timeout_ms =
-        or_default(options->unresponsive_timeout_ms, 3000);
-    controller->options.dead_server_ms = or_default(options->dead_server_ms, 30000);
-    controller->options.dead_voter_ms = or_default(options->dead_voter_ms, 5000);
-    controller->options.voters_stable_ms = or_default(options->voters_stable_ms, 5000);
-    controller->options.departed_members_max = or_default(options->departed_members_max, 64);
+        or_default_u32(options->unresponsive_timeout_ms, 3000);
+    controller->options.dead_server_ms = or_default_u32(options->dead_server_ms, 30000);
+    controller->options.dead_voter_ms = or_default_u32(options->dead_voter_ms, 5000);
+    controller->options.voters_stable_ms = or_default_u32(options->voters_stable_ms, 5000);
+    controller->options.departed_members_max = or_default_u32(options->departed_members_max, 64);
     myco_timer_init(&controller->timer, options->env, run_round, controller);
     myco_timer_init(&controller->lease_timer, options->env, on_lease_expired, controller);
     myco_timer_start_aligned(&controller->timer, CONTROL_LOOP_INTERVAL_MS);
@@ -244,7 +244,8 @@ void myco__controller_propose(
     struct myco_buf command = {0};
     myco_command_begin(&command, kind, controller->options.self, controller->options.generation, 0);
     myco_buf_append(&command, body);
-    submit_command(controller, &command);
+    /* Like a lost proposal, a refused one is made again by a later round. */
+    (void)submit_command(controller, &command);
     myco_buf_free(body);
 }
 
@@ -377,5 +378,5 @@ static void run_round(void *data)
     if (myco__controller_retire_dead_members(controller) ||
         myco__controller_activate_features(controller))
         return;
-    myco__controller_adjust_voters(controller);
+    (void)myco__controller_adjust_voters(controller); /* No step follows that could be skipped. */
 }

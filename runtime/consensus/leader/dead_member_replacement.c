@@ -157,7 +157,8 @@ bool myco__controller_retire_dead_members(struct myco_controller *controller)
             myco_raft_log_role(controller->options.log, id) != MYCO_ROLE_NONE ||
             holds_role_or_replica(controller->options.state, id))
             continue;
-        myco__controller_log_leave(
+        /* If the log refuses the command, the next round finds this member again. */
+        (void)myco__controller_log_leave(
             controller, member->record, "a member was replaced by a new node with the same name");
         return true;
     }

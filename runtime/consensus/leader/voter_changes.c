@@ -114,7 +114,8 @@ static bool demote_if_leaving(
         myco_state_member(controller->options.state, server->id);
     if (!record || !record->has_left || !is_reachable(controller, server->id)) return false;
     if (server->role == MYCO_ROLE_VOTER && server->id != controller->options.self)
-        myco_raft_log_assign_role(controller->options.log, server->id, MYCO_ROLE_STANDBY);
+        /* If another change is in progress, the next round tries again. */
+        (void)myco_raft_log_assign_role(controller->options.log, server->id, MYCO_ROLE_STANDBY);
     return true;
 }
 

@@ -121,7 +121,7 @@ static bool read_policy_result(const struct myco_controller *controller,
     const msgpack_object *voters = myco_doc_get(response, "voters"),
                          *standbys = myco_doc_get(response, "standbys"),
                          *dead_ms = myco_doc_get(response, "dead_voter_ms");
-    myco_doc_to_u64(dead_ms, &group->dead_voter_timeout_ms);
+    (void)myco_doc_to_u64(dead_ms, &group->dead_voter_timeout_ms); /* The field is optional. */
     return read_server_list(controller, voters, MYCO_ROLE_VOTER, VOTERS_MAX, group) &&
            group->voter_count &&
            read_server_list(controller, standbys, MYCO_ROLE_STANDBY, standbys_max, group);

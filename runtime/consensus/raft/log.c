@@ -17,12 +17,13 @@ int myco__raft_apply_options(
     log->env = options->env;
     log->disk = options->disk;
     log->self = options->self;
-    log->election_ms = or_default(options->election_ms, DEFAULT_ELECTION_MS);
+    log->election_ms = or_default_u32(options->election_ms, DEFAULT_ELECTION_MS);
     log->backoff.base_ms = log->election_ms;
-    log->heartbeat_ms = or_default(options->heartbeat_ms, DEFAULT_HEARTBEAT_MS);
-    log->snapshot_threshold = or_default(options->snapshot_threshold, SNAPSHOT_THRESHOLD_ENTRIES);
+    log->heartbeat_ms = or_default_u32(options->heartbeat_ms, DEFAULT_HEARTBEAT_MS);
+    log->snapshot_threshold =
+        or_default_u32(options->snapshot_threshold, SNAPSHOT_THRESHOLD_ENTRIES);
     log->snapshot_trailing =
-        or_default(options->retained_trailing_entries, SNAPSHOT_TRAILING_ENTRIES);
+        or_default_u32(options->retained_trailing_entries, SNAPSHOT_TRAILING_ENTRIES);
     log->cache.first = 1;
     myco_list_init(&log->pending_ios);
     const char *dir = options->dir != NULL ? options->dir : "consensus";

@@ -293,7 +293,8 @@ static void on_file_deleted(struct myco_raft_log *log, int status, struct myco__
     (void)io;
     store->is_deleting_obsolete_files = false;
     if (log->install.active && log->install.stage == MYCO__RAFT_INSTALL_DELETE)
-        myco__raft_check_write(log, status, "delete an obsolete file of the consensus log");
+        /* The call itself schedules a retry or fails the log. */
+        (void)myco__raft_check_write(log, status, "delete an obsolete file of the consensus log");
     else if (status != 0)
         MYCO_WARN(log->env->log, "consensus", "cannot delete an obsolete file of the consensus log",
             "file=%s error=%s", store->obsolete[0], myco_errname(status));

@@ -553,6 +553,7 @@ static void get_newest_config(const struct myco_raft_log *log, struct myco__raft
         const struct myco__raft_entry *entry = &log->cache.items[i];
         uint64_t index = log->cache.first + i;
         if (entry->type != RAFT_CHANGE || index <= log->config.index) continue;
+        /* The entry was validated when it was received or loaded. */
         (void)myco__raft_config_read(myco_bytes(entry->body, entry->body_size), config);
         return;
     }

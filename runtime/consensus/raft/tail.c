@@ -146,7 +146,8 @@ void myco__tail_resume(struct myco_raft_log *log)
 {
     if (!log->tail.is_paused) return;
     log->tail.is_paused = false;
-    if (log->applied > 0) write_tail_marker_file(log, log->applied, log->applied_term);
+    /* A failure pauses the tail again. */
+    if (log->applied > 0) (void)write_tail_marker_file(log, log->applied, log->applied_term);
     myco__raft_schedule_callbacks(log);
 }
 
@@ -257,7 +258,7 @@ static uint64_t random_neighbour(struct myco_raft_log *log)
     if (count == 0) return 0;
     uint64_t index = myco_random_below(log->env, count);
     cursor = 0;
-    for (uint64_t i = 0; i <= index; i++) log->events.next_peer(&cursor, &id, log->events.data);
+    while (log->events.next_peer(&cursor, &id, log->events.data) && index > 0) index--;
     return id;
 }
 

@@ -172,7 +172,8 @@ static void respond_during_disk_write(
     if (log->failed != 0 || count == 0 || !log->store.is_busy) return;
     if (log->now_ms < log->store.write_start_ms + log->heartbeat_ms / 2) return;
     if (has_entry(log, msg->index + count, msg->entries[count - 1].term))
-        step_append_part(log, from, msg, count, 0);
+        /* This only adds a heartbeat response, whose loss is harmless. */
+        (void)step_append_part(log, from, msg, count, 0);
 }
 
 static void track_log_mismatch(struct myco_raft_log *log, const struct myco__raft_message *msg)
@@ -373,7 +374,7 @@ void myco_raft_log_receive(struct myco_raft_log *log, uint64_t from_id, struct m
     if (log->failed != 0) return;
     myco__raft_format_address(from_id, from.address);
     if (from_id == 0 || from_id == log->self || myco__raft_message_read(payload, &msg) != 0) {
-        reject_message(log);
+        (void)reject_message(log); /* It always returns false. */
         return;
     }
     bool is_accepted = false;

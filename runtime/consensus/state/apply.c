@@ -245,7 +245,7 @@ static int apply_cluster_init(struct myco__apply_context *apply)
         if (!myco__septa_restore(apply) && !myco__streams_restore_from_backup(apply) &&
             !myco__writers_restore(apply) && !myco__security_restore_from_manifest(apply) &&
             !myco__features_read_from_manifest(apply, &features))
-            myco__apply_policy(apply);
+            (void)myco__apply_policy(apply); /* It returns 0, and reports in apply->result. */
     state->access.change_count += skipped_ids * ACCESS_VERSIONS_PER_SKIPPED_ID;
     int rc = myco__features_restore(apply, features);
     if (rc == 0) myco__security_emit_change_events(state);

@@ -129,7 +129,8 @@ struct myco_state *myco_state_from_definitions(struct myco_slice definitions)
     struct myco_command_result result;
     myco_command_begin(&command, MYCO_COMMAND_INIT, 0, 0, 0);
     myco_command_init(&command, 1, "", 0, 1, 0, 0, definitions);
-    myco_state_apply(state, myco_buf_as_slice(&command), &result);
+    /* If the backup names features of a newer version, its septa are still listed. */
+    (void)myco_state_apply(state, myco_buf_as_slice(&command), &result);
     myco_buf_free(&command);
     return state;
 }

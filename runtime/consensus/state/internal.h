@@ -126,7 +126,9 @@ void myco__backup_save(const struct myco_state *state, struct myco_buf *out);
 void myco__backup_load(struct myco_state *state, struct myco_reader *in);
 
 /* state/replica_sets.c */
-bool myco__sets_update_joining(const struct myco_state *state, struct myco_shard_record *shard);
+/* Recomputes the replicas that are assigned but not in sync yet. Returns whether they changed. */
+MYCO_OPTIONAL_RESULT bool myco__sets_update_joining(
+    const struct myco_state *state, struct myco_shard_record *shard);
 void myco__placed_generations_save(const struct myco_state *state, struct myco_buf *out);
 void myco__load_placed_generations(struct myco_state *state, struct myco_reader *in);
 /* Implemented in state/septa.c. */

@@ -34,7 +34,6 @@ uint64_t myco_shard_surplus_replica(const struct myco_shard_record *shard)
     return 0;
 }
 
-/* Recomputes the replicas that are assigned but not in sync yet. Returns whether they changed. */
 bool myco__sets_update_joining(const struct myco_state *state, struct myco_shard_record *shard)
 {
     struct myco_replica_holder joining[MYCO_REPLICAS_MAX] = {{0}};

@@ -199,9 +199,9 @@ int myco__apply_septum_create(struct myco__apply_context *apply)
     if (apply->head.kind == MYCO_COMMAND_SEPTUM_SHARDED) {
         uint64_t policy_version = myco_read_u64(&apply->in);
         struct myco_sharding *sharding = myco_sharding_read(&apply->in, options.shard_count);
-        create_septum(apply, name, &options, "", policy_version, sharding);
+        int rc = create_septum(apply, name, &options, "", policy_version, sharding);
         myco_sharding_free(sharding);
-        return 0;
+        return rc;
     }
     bool has_subjects = options.stream && myco_read_left(&apply->in) &&
                         myco_state_feature(apply->state, MYCO_FEATURE_OUTBOX);

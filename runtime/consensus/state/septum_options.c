@@ -353,7 +353,7 @@ static struct myco_septum_options merge_options(const struct myco_septum_options
     struct myco_septum_options options;
     struct option_spec spec = to_option_spec(existing);
     spec.plain.stream = requested->stream;
-    read_spec(&spec, spec_text, NULL); /* Cannot fail: the text was validated earlier. */
+    (void)read_spec(&spec, spec_text, NULL); /* Cannot fail: the text was validated earlier. */
     options_from_spec(&options, &spec);
     return options;
 }
@@ -364,7 +364,7 @@ bool myco_septum_options_differ(const struct myco_septum_options *existing,
     struct myco_septum_options wanted = merge_options(existing, requested, spec);
     struct myco_septum_option_info actual, info;
     for (size_t i = 0; myco_septum_option_info_at(existing, i, &actual); i++) {
-        myco_septum_option_info_at(&wanted, i, &info);
+        (void)myco_septum_option_info_at(&wanted, i, &info); /* Both have the same options. */
         if (strcmp(actual.value, info.value) != 0)
             myco_buf_printf(differences, "%s%s=%s, not %s", differences->size > 0 ? "; " : "",
                 actual.name, actual.value, info.value);

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/slice.h"
@@ -226,7 +227,9 @@ struct myco_sharding *myco_sharding_read(struct myco_reader *in, uint32_t shards
 struct myco_sharding *myco_sharding_copy(const struct myco_sharding *table)
 {
     struct myco_sharding *copy = NULL;
-    if (table) myco_sharding_decode(myco_sharding_encoded_bytes(table), table->shards, &copy);
+    if (!table) return NULL;
+    bool is_valid = myco_sharding_decode(myco_sharding_encoded_bytes(table), table->shards, &copy);
+    MYCO_ASSERT(is_valid); /* `table` was decoded from the same bytes. */
     return copy;
 }
 

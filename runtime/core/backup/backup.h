@@ -18,10 +18,11 @@ bool core_backup_delay_ack(struct core_replica *replica, uint64_t token, uint64_
  * would fail. Returns false while the object store is not working. */
 bool core_backup_has_pending_acks(const struct core_replica *replica);
 
-/* Uploads all writes of this node's primaries for a shutdown. Calls `done`, possibly at once, when
- * the backup has them, the uploads have stalled, or the deadline has passed. `is_last` means that
- * no other node will upload them later, so the node tolerates a longer stall. */
-void core_backup_begin_flush(struct myco_core *core, bool is_last, uint64_t deadline_ms,
+/* Uploads all writes of this node's primaries for a shutdown. Calls `done` when the backup has
+ * them, the uploads have stalled, or the deadline has passed. If that is already so, returns false
+ * instead. `is_last` means that no other node will upload them later, so the node tolerates a
+ * longer stall. */
+bool core_backup_begin_flush(struct myco_core *core, bool is_last, uint64_t deadline_ms,
     void (*done)(void *data), void *data);
 /* Returns whether the backup lacks records that the replica had when the latest flush began, or
  * awaits the repair of an object that holds some. */

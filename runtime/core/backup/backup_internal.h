@@ -158,6 +158,7 @@ struct core_backup {
     uint64_t last_takeover_ms, write_retry_ms;
     struct myco_manifest manifest;
     /* The state of loads from the store (load_shard.c). */
+    bool has_unreported_loads;               /* Some replica may have `is_load_unreported`. */
     struct myco_list shard_loads;            /* struct backup_load */
     struct myco_deferred deferred_load_step; /* Runs the next time slice of the loads. */
     unsigned download_ranges_in_flight;      /* Downloaded ranges requested but not yet imported. */

@@ -218,7 +218,8 @@ void backup_upload_holds_on_export(struct core_backup *backup, struct core_repli
             source->uploadable_offset = 0;
         }
     }
-    backup_holds_allow_upload(backup, replica, myco_shard_applied_offset(replica->shard));
+    /* This call only starts the holds. The upload checks them when it is due. */
+    (void)backup_holds_allow_upload(backup, replica, myco_shard_applied_offset(replica->shard));
 }
 
 void backup_upload_holds_close(struct core_backup *backup)

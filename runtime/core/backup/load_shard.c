@@ -168,7 +168,20 @@ static void submit_load_completed(struct core_replica *replica)
     struct myco_buf body = {0};
     myco_command_change_set(&body, MYCO_SET_LOADED, replica->septum, replica->index, set->epoch,
         set->version, core->identity.id, core->identity.generation);
-    myco_commands_submit(core->commands, MYCO_COMMAND_SETS, &body, 30000, NULL, NULL);
+    /* No timeout is set, because the shard stays unavailable without this command. */
+    replica->is_load_unreported =
+        myco_commands_submit(core->commands, MYCO_COMMAND_SETS, &body, UINT32_MAX, NULL, NULL) != 0;
+    core->backup->has_unreported_loads |= replica->is_load_unreported;
+}
+
+/* Repeats the commands that were refused because too many were in flight. */
+static void resubmit_completed_loads(struct core_backup *backup)
+{
+    backup->has_unreported_loads = false;
+    MYCO_MAP_EACH (struct core_replica, replica, &backup->core->replicas) {
+        if (replica->is_load_unreported && core_septum_of(replica)) submit_load_completed(replica);
+        if (backup->has_unreported_loads) return;
+    }
 }
 
 /* Ends the loads whose data is on disk. If `is_tick`, also ends those whose replica is gone. */
@@ -590,6 +603,7 @@ void backup_pack_failing_loads(struct core_backup *backup, msgpack_packer *pack)
 
 void backup_loads_tick(struct core_backup *backup)
 {
+    if (backup->has_unreported_loads) resubmit_completed_loads(backup);
     finish_restored_loads(backup, true);
     read_manifest_for_shard_loads(backup, myco_now_ms(backup->core->env));
     core_backup_schedule_loads(backup);

@@ -345,7 +345,7 @@ static void end_request(
 {
     myco_list_remove(&request->link);
     backup->maintenance->request_count--;
-    request->cb(result, request->data);
+    MYCO_COMPLETE(request->cb, request->data, result);
     myco_free(request);
 }
 
@@ -408,10 +408,11 @@ static int check_request_allowed(const struct myco_core *core, unsigned flags, s
 void myco_core_backup(
     struct myco_core *core, unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct core_backup *backup = core->backup;
     struct myco_err err;
     if (core_check_formed(core, &err) || check_request_allowed(core, flags, &err)) {
-        core_call_back_with_error(err.code, err.message, cb, data);
+        core_fail_later(core, err.code, err.message, cb, data);
         return;
     }
     struct backup_request *request = myco_alloc(sizeof *request);

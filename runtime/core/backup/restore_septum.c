@@ -18,10 +18,11 @@ struct restore_request {
     void *data;
 };
 
-static void fail_restore(const char *septum, struct myco_err *err, myco_result_cb cb, void *data)
+static void fail_restore(
+    struct myco_core *core, const char *septum, struct myco_err *err, myco_result_cb cb, void *data)
 {
     myco_err_wrap(err, myco_err_code(err), "cannot restore septum %s", septum);
-    core_call_back_with_error(err->code, err->message, cb, data);
+    core_fail_later(core, err->code, err->message, cb, data);
 }
 
 /* A node that could hold replicas. The space check simulates a placement, as none exists yet. */
@@ -171,26 +172,29 @@ static void on_manifest(int status, const char *message, struct myco_manifest *m
 {
     struct restore_request *restore = data;
     struct myco_err err = {0};
+    int rc;
     if (status) {
-        myco_err(&err, status, "reading the backup failed: %.150s", message);
+        rc = myco_err(&err, status, "reading the backup failed: %.150s", message);
     } else if (manifest->incarnation > restore->core->state->incarnation) {
         /* The backup's records would have higher epochs than this cluster could ever reach. */
-        myco_err(&err, MYCO_EFENCED,
+        rc = myco_err(&err, MYCO_EFENCED,
             "the backup belongs to another cluster, which took over the store. Run `pulse backup "
             "claim`");
     } else {
         struct myco_state *saved =
             myco_state_from_definitions(myco_buf_as_slice(&manifest->definitions));
-        submit_restore(restore, manifest, myco_state_septum_named(saved, restore->septum), &err);
+        rc = submit_restore(
+            restore, manifest, myco_state_septum_named(saved, restore->septum), &err);
         myco_state_free(saved);
     }
-    if (err.code) fail_restore(restore->septum, &err, restore->cb, restore->data);
+    if (rc) fail_restore(restore->core, restore->septum, &err, restore->cb, restore->data);
     myco_free(restore);
 }
 
 void core_restore_septum(struct myco_core *core, const char *manifest, const char *septum,
     const char *name, bool replace, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct myco_err err = {0};
     uint64_t epoch = 0, sequence = 0;
     if (!myco_manifest_key_parse(manifest, &epoch, &sequence) || !epoch)
@@ -203,7 +207,7 @@ void core_restore_septum(struct myco_core *core, const char *manifest, const cha
     else if (!core_backup_store(core))
         myco_err(&err, MYCO_EINVAL, "this node has no object store: start it with --store");
     if (err.code) {
-        fail_restore(septum, &err, cb, data);
+        fail_restore(core, septum, &err, cb, data);
         return;
     }
     struct restore_request *restore = myco_alloc(sizeof *restore);

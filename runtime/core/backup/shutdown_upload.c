@@ -102,9 +102,8 @@ static bool awaits_intact_listing(struct core_backup *backup)
     return true;
 }
 
-void backup_flush_check(struct core_backup *backup)
+static bool flush_must_wait(struct core_backup *backup)
 {
-    void (*done)(void *data) = backup->flush_cb;
     struct backup_flush *flush = &backup->maintenance->flush;
     bool lacks_definitions = backup_leader_id(backup->core) == backup->core->identity.id &&
                              backup->maintenance->manifests_written < flush->awaited_commits;
@@ -113,12 +112,18 @@ void backup_flush_check(struct core_backup *backup)
     bool has_work = lacks_definitions || count_unflushed_primaries(backup->core);
     if (!has_work && flush->is_last && backup->uploads->store)
         has_work = awaits_segments(backup) || awaits_intact_listing(backup);
-    if (has_work && !must_give_up(backup)) return;
+    return has_work && !must_give_up(backup);
+}
+
+void backup_flush_check(struct core_backup *backup)
+{
+    void (*done)(void *data) = backup->flush_cb;
+    if (flush_must_wait(backup)) return;
     backup->flush_cb = NULL;
     done(backup->flush_data);
 }
 
-void core_backup_begin_flush(struct myco_core *core, bool is_last, uint64_t deadline_ms,
+bool core_backup_begin_flush(struct myco_core *core, bool is_last, uint64_t deadline_ms,
     void (*done)(void *data), void *data)
 {
     struct core_backup *backup = core->backup;
@@ -140,5 +145,6 @@ void core_backup_begin_flush(struct myco_core *core, bool is_last, uint64_t dead
     }
     backup->backoff_until_ms = 0;
     if (backup->uploads->store) backup_schedule_uploads(backup->core);
-    backup_flush_check(backup);
+    if (!flush_must_wait(backup)) backup->flush_cb = NULL;
+    return backup->flush_cb != NULL;
 }

@@ -88,7 +88,7 @@ static void pack_corrupt_shards(const struct core_backup *backup, msgpack_packer
 static void pack_lost_segments(const struct core_backup *backup, msgpack_packer *pack)
 {
     uint32_t lost_count = count_lost_segments(backup),
-             remaining = min_u64(lost_count, LISTED_SEGMENTS_MAX);
+             remaining = min_u32(lost_count, LISTED_SEGMENTS_MAX);
     myco_pack_key_u64(pack, "lost_segment_count", lost_count);
     myco_pack_key_array(pack, "lost_segments", remaining);
     MYCO_MAP_EACH (

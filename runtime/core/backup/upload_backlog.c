@@ -192,7 +192,7 @@ void backup_upload_backlog_on_commit(struct core_replica *replica, const struct 
         backup_spool_is_full(backup->spool))
         reset_backlog(outbox, 0);
     else
-        fill_backlog(outbox, replica);
+        (void)fill_backlog(outbox, replica); /* An emptied backlog leads to a snapshot. */
 }
 
 /* ── Exports ── */
@@ -332,7 +332,7 @@ void backup_exports_read_snapshots(struct core_backup *backup)
                !backup_spool_is_disk_behind(backup->spool))
             rc = read_snapshot_into_queue(
                 export, min_u64(export->bytes_to_read, MYCO_TIME_SLICE_CHUNK));
-        if (rc) fail_export(backup, export, rc);
+        if (rc) (void)fail_export(backup, export, rc); /* It returns `rc`. */
     }
 }
 
@@ -373,7 +373,9 @@ static void request_snapshot(
 {
     if (outbox->snapshot) return;
     struct backup_export *export = new_export(backup, outbox, true);
-    if (!needs_multipart(backup, snapshot_size(replica))) start_snapshot(backup, export, replica);
+    /* If it must wait, a tick starts it too. */
+    if (!needs_multipart(backup, snapshot_size(replica)))
+        (void)start_snapshot(backup, export, replica);
 }
 
 /* Returns whether to upload a snapshot. One is due when the uploads since the last one reach
@@ -453,7 +455,8 @@ static void reupload_or_merge_sections(struct core_backup *backup, struct shard_
     if (!must_rewrite && myco_shard_applied_offset(replica->shard) == uploaded->end_offset) return;
     uploaded->mergeable_section_count = 0;
     if (uploaded->run_from < uploaded->end_offset)
-        export_replacement_records(backup, outbox, replica, uploaded->run_from);
+        /* If the records have left memory, their backup stays as it is. */
+        (void)export_replacement_records(backup, outbox, replica, uploaded->run_from);
 }
 
 /* ── Choosing the next export ── */

@@ -90,7 +90,7 @@ static void finish_waiter(struct load_waiter *waiter, const struct myco_result *
 {
     struct core_loader *loader = waiter->loader;
     myco_list_remove(&waiter->link);
-    waiter->cb(result, waiter->data);
+    MYCO_COMPLETE(waiter->cb, waiter->data, result);
     myco_buf_free(&waiter->key);
     myco_free(waiter);
     unref_loader(loader);
@@ -218,7 +218,7 @@ static void call_loader(struct key_load *load)
     load->stage = LOADING;
     schedule_renewal(load);
     MYCO_METRIC_ADD(loader->core->env->metrics, LOADS, 1);
-    loader->cb(&load->host_load, loader->data);
+    MYCO_COMPLETE(loader->cb, loader->data, &load->host_load);
 }
 
 /* Replies to the first `last` callers that await the load. Returns false if the load ended. */
@@ -438,9 +438,10 @@ static void on_cache_lookup(const struct myco_result *result, void *data)
 void core_loader_get(
     struct core_loader *loader, struct myco_slice key, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     if (loader->refcount >= LOADER_REFCOUNT_MAX) {
-        core_call_back_with_error(
-            MYCO_EFULL, "too many callers are waiting for keys to be loaded", cb, data);
+        core_fail_later(loader->core, MYCO_EFULL,
+            "too many callers are waiting for keys to be loaded", cb, data);
         return;
     }
     struct load_waiter *waiter = myco_alloc(sizeof *waiter);
@@ -461,7 +462,7 @@ static void detach_waiter(struct load_waiter *waiter, const struct myco_result *
     void *data = waiter->data;
     waiter->cb = core_ignore_result;
     waiter->data = NULL;
-    cb(result, data);
+    MYCO_COMPLETE(cb, data, result);
 }
 
 static void move_caller_waiters(struct myco_list *from, const void *caller, struct myco_list *to)

@@ -340,7 +340,7 @@ void core_writer_complete_batch(struct myco_batch *batch, int status, const char
             "name=%s changes=%zu after_ms=%u reason=\"%s\"", writer_name(term->writer),
             batch->count, term->backoff_ms, message);
         myco_timer_start(&term->timer, term->backoff_ms, 0);
-        term->backoff_ms = myco_backoff(term->backoff_ms, RETRY_MS_MAX, 1);
+        term->backoff_ms = min_u32(2 * term->backoff_ms, RETRY_MS_MAX);
         return;
     }
     term->backoff_ms = RETRY_MS;

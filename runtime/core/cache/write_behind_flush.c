@@ -74,7 +74,7 @@ static void finish_flush(struct writer_flush *flush, int status, const char *mes
     myco_timer_stop(&flush->poll_timer);
     myco_list_remove(&flush->link);
     struct myco_result result = {.status = status, .message = message};
-    flush->cb(&result, flush->data);
+    core_complete_later(flush->core, &result, flush->cb, flush->data);
     myco_map_free_with_values(&flush->shard_cutoffs);
     myco_free(flush);
 }
@@ -98,6 +98,7 @@ static void poll_flush(void *data)
 
 void core_writers_flush(struct myco_core *core, uint64_t septum, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct writer_flush *flush = myco_alloc(sizeof *flush);
     *flush = (struct writer_flush){.core = core,
         .septum = septum,

@@ -137,7 +137,8 @@ static void report_capacity(struct myco_core *core)
     if (was_lost || report.size > header_size ||
         space_differs(reported_headroom.soft_limit, headroom.soft_limit, HEADROOM_CHANGE_MIN) ||
         space_differs(reported_headroom.hard, headroom.hard, HEADROOM_CHANGE_MIN)) {
-        myco_capacity_receive_report(capacity, core->identity.id, myco_buf_as_slice(&report));
+        /* The result only tells this kind of message from others. */
+        (void)myco_capacity_receive_report(capacity, core->identity.id, myco_buf_as_slice(&report));
         MYCO_MAP_EACH_KEY (node, &core->peers) send_report(core, node, &report);
     }
     myco_buf_free(&report);

@@ -2,7 +2,7 @@
  * had no effect, until all have a result or the deadline passes. Each change has its own place in
  * the order of its key's writes, and is settled by itself if its outcome is unknown. */
 #include "base/hash.h"
-#include "core/client/client.h"
+#include "core/client/client_internal.h"
 #include "core/client/op.h"
 #include "core/client/write_attempts.h"
 #include "core/client/write_order.h"
@@ -53,7 +53,7 @@ static uint32_t request_capacity(uint32_t item_count)
 
 static void finish_batch(struct batch_op *batch)
 {
-    batch->cb(batch->results, batch->count, batch->data);
+    MYCO_COMPLETE(batch->cb, batch->data, batch->results, batch->count);
     myco_free(batch->results);
     for (uint32_t i = 0; i < batch->count; i++) {
         myco_buf_free(&batch->items[i].value);
@@ -317,12 +317,34 @@ static void take_turns(struct batch_op *batch)
     myco_map_free(&written_keys);
 }
 
+struct refused_changes {
+    myco_results_cb cb;
+    void *data;
+};
+
+static void report_no_results(const struct myco_result *result, void *data)
+{
+    struct refused_changes *refused = data;
+    (void)result; /* A callback without results stands for ENOMEM. */
+    MYCO_COMPLETE(refused->cb, refused->data, NULL, 0);
+    myco_free(refused);
+}
+
+void core_fail_changes_later(struct myco_core *core, myco_results_cb cb, void *data)
+{
+    MYCO_STARTS(cb, data);
+    struct refused_changes refused = {cb, data};
+    core_fail_later(
+        core, MYCO_ENOMEM, "", report_no_results, myco_memdup(&refused, sizeof refused));
+}
+
 void myco_core_write_batch(struct myco_core *core, uint64_t septum, struct myco_slice bytes,
     unsigned timeout_ms, const struct myco_fence *fence, myco_results_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct batch_op *batch = batch_new(bytes);
     if (!batch) {
-        cb(NULL, 0, data);
+        core_fail_changes_later(core, cb, data);
         return;
     }
     batch->core = core;

@@ -20,6 +20,7 @@ struct core_op *core_backing_op_new(struct myco_core *core, enum core_backing_db
 void core_invalidate_cached_key(struct myco_core *core, uint64_t septum, struct myco_slice key,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct core_op *op =
         core_backing_op_new(core, CORE_BACKING_INVALIDATE, septum, 0, timeout_ms, cb, data);
     myco_buf_bytes(&op->key, key.data, key.size);

@@ -48,7 +48,7 @@ static void deliver_result(void *data)
 {
     struct core_op *op = data;
     myco_list_remove(&op->link);
-    op->cb(&op->result, op->data);
+    MYCO_COMPLETE(op->cb, op->data, &op->result);
     count_op_in_ordered_gates(op, NULL);
     core_attempt_end(op);
     myco_buf_free(&op->orders);
@@ -114,7 +114,7 @@ static void finish_op(struct core_op *op, const struct myco_result *result)
     op->wait.cancel = NULL;
     op->request_id = op->token_id = 0;
     op->result = *result;
-    if (!op->hold_count) {
+    if (!op->hold_count && !(result->status && op->defers_errors)) {
         deliver_result(op);
         return;
     }

@@ -91,8 +91,7 @@ void myco_core_change_with_options(struct myco_core *core, uint64_t septum,
     const struct myco_change *change, unsigned flags, unsigned timeout_ms,
     const struct myco_fence *fence, myco_result_cb cb, void *data);
 /* Applies independent changes, which the caller has checked and encoded with
- * core_change_list_encode(). Copies them. `cb` runs later, unless memory runs out: then it runs at
- * once, with no results. */
+ * core_change_list_encode(). Copies them. If memory runs out, `cb` gets no results. */
 void myco_core_write_batch(struct myco_core *core, uint64_t septum, struct myco_slice changes,
     unsigned timeout_ms, const struct myco_fence *fence, myco_results_cb cb, void *data);
 /* Like myco_core_write_batch(), but atomic (see myco_commit()). Keys must be distinct, in one

@@ -27,6 +27,8 @@ struct core_client_component_state {
     struct core_operation_latency read_latency, write_latency;
 };
 
+/* Completes a batch or transaction for which memory ran out: later, and with no results. */
+void core_fail_changes_later(struct myco_core *core, myco_results_cb cb, void *data);
 void core_septa_close(struct myco_core *core);
 void core_ops_close(struct myco_core *core);
 void core_ops_peer_down(struct myco_core *core, uint64_t node);

@@ -362,6 +362,7 @@ __attribute__((flatten)) void core_direct_call_run_steps(
 void core_direct_call_settle(struct myco_core *core, const struct core_direct_call *call,
     uint64_t origin, unsigned remaining_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct core_unknown_attempt attempt = {call->write_id, origin, call->gates->septum,
         (uint32_t)(call->gate - call->gates->gates), call->hash};
     struct core_op *op = core_settlement_new(core, &attempt, cb, data);

@@ -13,12 +13,14 @@ static void start_keyed_op(struct core_op *op, struct myco_slice key)
 void myco_core_get(struct myco_core *core, uint64_t septum, struct myco_slice key,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     start_keyed_op(core_op_new(core, MYCO_REQUEST_GET, septum, timeout_ms, cb, data), key);
 }
 
 void myco_core_read(struct myco_core *core, uint64_t septum, struct myco_slice key,
     const struct myco_read_options *options, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct core_op *op = core_op_new(core, MYCO_REQUEST_GET, septum, options->timeout_ms, cb, data);
     core_op_set_fence(op, &options->fence);
     op->version_min = options->version_min;
@@ -35,6 +37,7 @@ void myco_core_write(struct myco_core *core, uint64_t septum, struct myco_slice 
     struct myco_slice value, unsigned flags, const struct myco_put_options *options,
     myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     enum myco_request kind = flags & MYCO_WRITE_DELETES ? MYCO_REQUEST_DEL : MYCO_REQUEST_PUT;
     struct core_op *op =
         core_op_new(core, kind, septum, options ? options->timeout_ms : 0, cb, data);
@@ -72,6 +75,7 @@ void myco_core_change_with_options(struct myco_core *core, uint64_t septum,
     const struct myco_change *change, unsigned flags, unsigned timeout_ms,
     const struct myco_fence *fence, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct core_op *op = core_op_new(core, MYCO_REQUEST_CHANGE, septum, timeout_ms, cb, data);
     op->is_awaited = flags & MYCO_WRITE_AWAITED;
     if (fence) core_op_set_fence(op, fence);

@@ -130,7 +130,7 @@ static void open_gate(struct local_shard *shard, struct core_replica *replica, u
 }
 
 /* Returns whether the source may answer gets, and opens or closes the gate accordingly. */
-static bool update_shard(struct local_shard *shard)
+MYCO_OPTIONAL_RESULT static bool update_shard(struct local_shard *shard)
 {
     struct myco_core *core = shard->core;
     struct core_replica *replica = find_in_sync_replica(shard);

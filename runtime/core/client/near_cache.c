@@ -116,9 +116,9 @@ void core_near_cache_store(
     myco_table_track_usage(cache->table, true, (uint32_t)(myco_now_ms(cache->core->env) / 1000));
     size_t entry_size =
         myco_table_entry_size(cache->table, key.size, result->value.size, expires_ms);
-    /* Without memory, the value is just not cached. */
     if (entry_size <= cache->size_max && evict_to_fit(cache, entry_size))
-        myco_table_put(cache->table, key, result->value, result->version, expires_ms, NULL);
+        /* Without memory, the value is just not cached. */
+        (void)myco_table_put(cache->table, key, result->value, result->version, expires_ms, NULL);
 }
 
 /* Clears the cache after its watch was interrupted, and restarts the watch from now. */

@@ -63,6 +63,7 @@ struct core_op {
     void *data;
     const void *cancel_key; /* Names the operation in myco_core_cancel(). Initially `data`. */
     bool is_cancelled;
+    bool defers_errors; /* Only a successful result may skip the wait for the next iteration. */
     bool has_default_timeout; /* A default timeout is extended if the object store is slow. */
     bool extended_for_pause;  /* Its default timeout was extended after a pause of this process. */
     uint64_t timeout_extension_ms;

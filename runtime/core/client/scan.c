@@ -132,7 +132,7 @@ static void deliver_page(struct scan_state *scan)
     }
     page.status = scan->status;
     page.message = scan->message;
-    scan->on_page(&page, scan->data);
+    MYCO_COMPLETE(scan->on_page, scan->data, &page);
     myco_free(items);
     myco_buf_free(&cursor);
 }
@@ -142,7 +142,7 @@ static void finish_scan(struct scan_state *scan)
     struct myco_result total = {
         .status = scan->status, .message = scan->message, .count = scan->key_count};
     if (scan->mode == COUNT)
-        scan->on_count(&total, scan->data);
+        MYCO_COMPLETE(scan->on_count, scan->data, &total);
     else
         deliver_page(scan);
     discard_results(scan);
@@ -461,6 +461,7 @@ static struct scan_state *scan_new(struct myco_core *core, enum scan_mode mode, 
 void myco_core_count_keys(struct myco_core *core, uint64_t septum, struct myco_slice prefix,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct scan_state *scan = scan_new(core, COUNT, septum, prefix, timeout_ms, data);
     scan->on_count = cb;
     start_scan(scan);
@@ -494,11 +495,13 @@ static bool read_cursor(struct scan_state *scan, struct myco_slice cursor)
 void myco_core_scan(struct myco_core *core, uint64_t septum,
     const struct myco_scan_options *options, myco_page_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     bool is_sorted =
         options->sorted || options->reverse || options->start.size || options->end.size;
     struct scan_state *scan = scan_new(
         core, is_sorted ? SORTED : PROBE, septum, options->prefix, options->timeout_ms, data);
-    scan->item_limit = min_u64(or_default(options->limit, DEFAULT_SCAN_LIMIT), CORE_SCAN_LIMIT_MAX);
+    scan->item_limit =
+        min_u32(or_default_u32(options->limit, DEFAULT_SCAN_LIMIT), CORE_SCAN_LIMIT_MAX);
     scan->keys_only = options->keys_only;
     scan->reverse = options->reverse;
     scan->on_page = cb;

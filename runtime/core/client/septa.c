@@ -36,7 +36,7 @@ static void finish_request(struct septum_request *request, const struct myco_res
 {
     myco_timer_stop(&request->timer);
     myco_list_remove(&request->link);
-    request->cb(result, request->data);
+    core_complete_later(request->core, result, request->cb, request->data);
     myco_free(request->options_text);
     myco_free(request->subjects);
     myco_free(request);
@@ -255,6 +255,7 @@ static struct septum_request *new_request(
 void core_septum_open(struct myco_core *core, const char *name, const char *spec,
     const char *subjects, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct myco_err err = {0};
     struct myco_result result = {.message = ""};
     const struct myco_septum_record *septum =
@@ -285,6 +286,7 @@ void core_septum_open(struct myco_core *core, const char *name, const char *spec
 void core_septum_delete(struct myco_core *core, const char *name, bool stream, unsigned timeout_ms,
     myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct septum_request *request = new_request(core, name, timeout_ms, cb, data);
     request->is_delete = true;
     request->is_stream = stream;
@@ -312,7 +314,7 @@ struct alter_request {
 
 static void finish_alter(struct alter_request *alter, const struct myco_result *result)
 {
-    alter->cb(result, alter->data);
+    MYCO_COMPLETE(alter->cb, alter->data, result);
     myco_free(alter->options_text);
     myco_free(alter);
 }
@@ -372,6 +374,7 @@ static void try_alter_septum(struct alter_request *alter)
 void myco_core_septum_alter(struct myco_core *core, const char *name, uint64_t version,
     const char *spec, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct alter_request *alter = myco_alloc(sizeof *alter);
     *alter = (struct alter_request){.core = core,
         .version = version,
@@ -379,8 +382,8 @@ void myco_core_septum_alter(struct myco_core *core, const char *name, uint64_t v
         .timeout_ms = timeout_ms,
         .cb = cb,
         .data = data};
-    myco_text_copy(alter->name, sizeof alter->name, name);
-    if (version == MYCO_CORE_ANY_VERSION) {
+    bool is_too_long = !myco_text_copy(alter->name, sizeof alter->name, name);
+    if (version == MYCO_CORE_ANY_VERSION || is_too_long) { /* The lookup rejects such a name. */
         myco_core_septum_open(core, name, NULL, timeout_ms, on_cluster_state_synced, alter);
         return;
     }

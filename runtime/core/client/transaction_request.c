@@ -3,7 +3,7 @@
 
 #include "base/assert.h"
 #include "consensus/raft/log.h"
-#include "core/client/client.h"
+#include "core/client/client_internal.h"
 #include "core/client/op.h"
 #include "core/client/write_order.h"
 #include "core/serve/atomic_update.h"
@@ -67,7 +67,7 @@ static void on_response(const struct myco_result *response, void *data)
     if (!response->value.size ||
         !do_results_explain(results, transaction->change_count, response->status))
         fill_results(results, transaction->change_count, response);
-    transaction->cb(results, transaction->change_count, transaction->data);
+    MYCO_COMPLETE(transaction->cb, transaction->data, results, transaction->change_count);
     myco_free(transaction);
 }
 
@@ -99,6 +99,7 @@ static const char *check_single_shard(const struct myco_core *core, uint64_t sep
 void myco_core_commit(struct myco_core *core, uint64_t septum, struct myco_slice bytes,
     unsigned timeout_ms, const struct myco_fence *fence, myco_results_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct myco_slice outbox;
     struct myco_change *changes = NULL;
     uint32_t count;
@@ -107,7 +108,7 @@ void myco_core_commit(struct myco_core *core, uint64_t septum, struct myco_slice
     struct transaction *transaction = rc ? NULL : transaction_new(count, cb, data);
     if (!transaction) {
         myco_free(changes);
-        cb(NULL, 0, data);
+        core_fail_changes_later(core, cb, data);
         return;
     }
     struct core_op *op =

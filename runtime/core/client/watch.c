@@ -132,7 +132,7 @@ static bool release_watch_hold(struct core_watch *watch)
 static bool deliver_page(struct core_watch *watch, const struct myco_watch_page *page)
 {
     watch->active_call_count++;
-    if (!watch->cb(page, watch->data)) watch->paused = true;
+    if (!MYCO_COMPLETE(watch->cb, watch->data, page)) watch->paused = true;
     return release_watch_hold(watch);
 }
 
@@ -141,7 +141,7 @@ static void end_watch(struct core_watch *watch, int status, const char *message)
     struct myco_watch_page page = {.status = status, .message = message};
     watch->ended = true;
     cancel_polls(watch);
-    deliver_page(watch, &page);
+    (void)deliver_page(watch, &page); /* The watch is not used again here. */
 }
 
 static bool report_ready_if_positioned(struct core_watch *watch)
@@ -305,6 +305,7 @@ struct core_watch *myco_core_watch(struct myco_core *core, uint64_t septum,
     struct myco_slice prefix, struct myco_slice token, myco_watch_cb cb, void *data,
     struct myco_err *err)
 {
+    MYCO_STARTS(cb, data);
     const struct myco_septum_record *record =
         myco_state_visible_septum(core->state, core_reference_id(septum));
     if (!record) {
@@ -352,7 +353,7 @@ void myco_core_watch_resume(struct core_watch *watch)
         watch->next_shard = (first_shard + i + 1) % watch->shard_count;
         if (shard->has_page) deliver_and_poll(shard);
     }
-    release_watch_hold(watch);
+    (void)release_watch_hold(watch); /* The watch is not used again here. */
 }
 
 void myco_core_unwatch(struct core_watch *watch)

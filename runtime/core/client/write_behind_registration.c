@@ -230,6 +230,7 @@ struct core_registration *core_registration_move(
 void core_writer_remove(
     struct myco_core *core, uint64_t septum, const char *name, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct myco_buf body = {0};
     myco_command_writer_remove(&body, septum, name);
     myco_core_submit(core, MYCO_COMMAND_WRITER, &body, 0, cb, data);

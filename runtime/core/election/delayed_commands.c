@@ -16,11 +16,10 @@ struct delayed_command {
     void *data;
 };
 
-static void fail_command(
-    struct myco_buf *body, int status, const char *message, myco_result_cb cb, void *data)
+static void fail_command(struct delayed_command *delayed, int status, const char *message)
 {
-    myco_buf_free(body);
-    if (cb) core_call_back_with_error(status, message, cb, data);
+    myco_buf_free(&delayed->body);
+    if (delayed->cb) core_call_back_with_error(status, message, delayed->cb, delayed->data);
 }
 
 static void dequeue_command(struct delayed_command *delayed)
@@ -39,7 +38,7 @@ static void submit_if_cluster_formed(void *data)
     if (!has_expired && core_check_formed(core, NULL)) return;
     dequeue_command(delayed);
     if (core_check_formed(core, &err))
-        fail_command(&delayed->body, err.code, err.message, delayed->cb, delayed->data);
+        fail_command(delayed, err.code, err.message);
     else
         myco_core_submit(core, delayed->kind, &delayed->body,
             core_timeout_until(core, delayed->deadline_ms), delayed->cb, delayed->data);
@@ -49,10 +48,12 @@ static void submit_if_cluster_formed(void *data)
 void core_submit_when_formed(struct myco_core *core, uint8_t kind, struct myco_buf *body,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct myco_err err;
     if (core->election->delayed_command_count >= MYCO_COMMANDS_PENDING_MAX &&
         core_check_formed(core, &err)) {
-        fail_command(body, err.code, err.message, cb, data);
+        myco_buf_free(body);
+        core_fail_later(core, err.code, err.message, cb, data);
         return;
     }
     struct delayed_command *delayed = myco_alloc(sizeof *delayed);
@@ -76,7 +77,7 @@ void core_delayed_commands_close(struct myco_core *core)
         struct delayed_command *delayed =
             MYCO_CONTAINER(commands->next, struct delayed_command, link);
         dequeue_command(delayed);
-        fail_command(&delayed->body, closed.status, closed.message, delayed->cb, delayed->data);
+        fail_command(delayed, closed.status, closed.message);
         myco_free(delayed);
     }
 }

@@ -33,7 +33,9 @@ struct myco_campaign *myco_core_campaign(
 struct myco_campaign *myco_core_campaign_with_options(struct myco_core *core, const char *name,
     const struct myco_campaign_options *options, myco_election_cb cb, void *data);
 void myco_core_resign(struct myco_campaign *campaign); /* No callback runs afterwards. */
-/* Submits a Raft command. The callback gets the new ID, version or epoch in result->version. */
+/* Submits a Raft command. `cb` may be NULL. It runs later, and gets the new ID, version or epoch in
+ * result->version. After an error, retry from a timer and not from `cb`: a refusal, such as EFULL,
+ * takes only one event-loop iteration. */
 void myco_core_submit(struct myco_core *core, uint8_t kind, struct myco_buf *body,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 

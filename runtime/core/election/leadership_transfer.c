@@ -15,6 +15,7 @@ static uint64_t find_candidate_by_name(
 void myco_core_transfer_leadership(struct myco_core *core, const char *name, const char *to,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     const struct myco_election_record *election = myco_state_election(core->state, name);
     uint64_t node = election ? find_candidate_by_name(core, election, to) : 0;
     struct myco_err err = {0};
@@ -27,7 +28,7 @@ void myco_core_transfer_leadership(struct myco_core *core, const char *name, con
             "cannot transfer 'nodosum' like an ordinary election, because that name stands for the "
             "Raft leadership");
     if (err.code) {
-        core_call_back_with_error(err.code, err.message, cb, data);
+        core_fail_later(core, err.code, err.message, cb, data);
         return;
     }
     struct myco_buf body = {0};

@@ -56,7 +56,8 @@ static void report_release(struct myco_core_lock *lock, int status, const char *
 {
     myco_result_cb cb = lock->on_released;
     lock->on_released = NULL;
-    if (cb) cb(&(struct myco_result){.status = status, .message = message}, lock->data);
+    if (cb)
+        MYCO_COMPLETE(cb, lock->data, &(struct myco_result){.status = status, .message = message});
 }
 
 /* Runs when the release is committed, or when its deadline has passed. */
@@ -83,7 +84,7 @@ static void notify_lock_owner(void *data)
         .fence = {lock->fence, lock->epoch},
         .status = lock->status,
         .message = lock->message};
-    lock->cb(&state, lock->data);
+    MYCO_COMPLETE(lock->cb, lock->data, &state);
 }
 
 static void end_lock(struct myco_core_lock *lock, int status, const char *message)
@@ -266,6 +267,7 @@ void core_locks_tick(struct myco_core *core)
 struct myco_core_lock *myco_core_lock(struct myco_core *core, enum myco_lock_kind kind,
     const char *name, uint32_t permits, bool no_wait, unsigned wait_ms, myco_lock_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct myco_core_lock *lock = myco_alloc(sizeof *lock);
     lock->core = core;
     lock->kind = kind;
@@ -297,6 +299,7 @@ void myco_core_unlock(struct myco_core_lock *lock)
 void core_lock_release(
     struct myco_core_lock *lock, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     lock->on_released = cb;
     lock->data = data;
     lock->deadline_ns = core_deadline_ns(lock->core, myco_now_ns(lock->core->env), timeout_ms);

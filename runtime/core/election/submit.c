@@ -1,5 +1,6 @@
 /* Submits a Raft command, and reports its outcome to one callback as a status and a message. */
 #include "consensus/state/feature_hold.h"
+#include "core/common/closing.h"
 #include "core/election/election_internal.h"
 
 struct pending_command {
@@ -14,13 +15,20 @@ static void on_applied(const struct myco_command_result *result, void *data)
     int status = result->is_duplicate ? 0 : result->status;
     const char *message = !status ? "" : *result->message ? result->message : myco_strerror(status);
     struct myco_result outcome = {.status = status, .message = message, .version = result->value};
-    if (submission->cb) submission->cb(&outcome, submission->data);
+    if (submission->cb) MYCO_COMPLETE(submission->cb, submission->data, &outcome);
     myco_free(submission);
 }
 
 void myco_core_submit(struct myco_core *core, uint8_t kind, struct myco_buf *body,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
+    if (core->is_closing) {
+        struct myco_result closed = core_closing_result(core);
+        myco_buf_free(body);
+        core_complete_later(core, &closed, cb, data);
+        return;
+    }
     if (!timeout_ms) timeout_ms = core->options.timeout_ms;
     if (kind != MYCO_COMMAND_JOIN && kind != MYCO_COMMAND_LEAVE && core_check_formed(core, NULL)) {
         core_submit_when_formed(core, kind, body, timeout_ms, cb, data);
@@ -31,21 +39,22 @@ void myco_core_submit(struct myco_core *core, uint8_t kind, struct myco_buf *bod
     submission->data = data;
     int rc = myco_commands_submit(core->commands, kind, body, timeout_ms, on_applied, submission);
     if (rc == 0) return;
-    struct myco_command_result error = {
-        .status = rc, .message = "too many cluster commands are in progress; retry later"};
+    myco_free(submission);
+    struct myco_err err = {.message = "too many cluster commands are in progress; retry later"};
     if (rc == MYCO_EVERSION && !myco_state_explain_held(core->state, myco_command_feature(kind),
-                                   error.message, sizeof error.message))
-        myco_text_copy(error.message, sizeof error.message,
+                                   err.message, sizeof err.message))
+        myco_text_copy(err.message, sizeof err.message,
             core->state->cluster ? "the cluster does not support this yet: it was just formed, or "
                                    "a member runs an older version; see pulse features"
                                  : "the cluster has not formed yet: its initial nodes have not "
                                    "found each other; see pulse doctor");
-    on_applied(&error, submission);
+    core_fail_later(core, rc, err.message, cb, data);
 }
 
 /* Submits a no-op command. Once it is applied here, so is everything committed before the call. */
 void myco_core_catch_up(struct myco_core *core, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct myco_buf body = {0};
     myco_core_submit(core, MYCO_COMMAND_BARRIER, &body, timeout_ms, cb, data);
 }

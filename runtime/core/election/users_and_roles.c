@@ -15,6 +15,7 @@ uint64_t core_access_now_s(const struct myco_core *core)
 void core_access_put_record(struct myco_core *core, const struct myco_access_record *record,
     uint64_t version_before, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct myco_buf body = {0};
     myco_command_access_record(&body, record, version_before, core_access_now_s(core));
     myco_core_submit(core, MYCO_COMMAND_ACCESS, &body, timeout_ms, cb, data);

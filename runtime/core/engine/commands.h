@@ -19,6 +19,7 @@ int core_serve_redis(struct myco_core *core, struct core_replica *replica,
 size_t core_redis_peek_keys(struct myco_core *core, uint64_t septum, const struct myco_slice *keys,
     size_t count, struct myco_slice *values);
 struct myco_redis_placement core_redis_placement(struct myco_core *core, uint64_t septum);
-/* Runs Redis commands on the septum. See myco_redis(). */
+/* Runs Redis commands on the septum. See myco_redis(). With MYCO_REDIS_READS or MYCO_REDIS_INLINE,
+ * a successful call may complete inline, before it returns. An error is always reported later. */
 void myco_core_run_redis(struct myco_core *core, uint64_t septum, struct myco_slice commands,
     unsigned flags, unsigned timeout_ms, myco_result_cb cb, void *data);

@@ -21,7 +21,10 @@ static void on_read_result(const struct core_token *token, const struct myco_res
 {
     const struct local_read_callback *local =
         MYCO_CONTAINER(token, struct local_read_callback, token);
-    local->cb(result, local->data);
+    if (result->status)
+        core_complete_later(token->core, result, local->cb, local->data);
+    else
+        local->cb(result, local->data); /* The fast path completes inline. */
 }
 
 /* Runs read-only commands at once if this node is the serving primary. Otherwise returns false. */
@@ -128,6 +131,7 @@ void myco_core_run_redis(struct myco_core *core, uint64_t septum, struct myco_sl
     myco_buf_bytes(&op->value, commands.data, commands.size);
     struct core_replica *replica;
     is_inline = is_inline && core_serve_acquire(core, septum, 0, &replica) == 0;
+    op->defers_errors = is_inline; /* The flush may complete it inline. */
     if (is_inline) myco_shard_begin_batch(replica->shard);
     core_op_start(op); /* It runs no callback, so `replica` stays valid. */
     if (is_inline) myco_shard_flush(replica->shard);

@@ -121,7 +121,7 @@ static void on_trace_result(const struct myco_result *result, void *data)
         reply.status = MYCO_ENOTFOUND, reply.message = "the septum no longer exists";
     if (reply.status == 0) pack_trace_report(request, septum, result->value, &out);
     reply.value = myco_buf_as_slice(&out);
-    request->cb(&reply, request->data);
+    MYCO_COMPLETE(request->cb, request->data, &reply);
     myco_buf_free(&out);
     myco_buf_free(&request->key);
     myco_free(request);
@@ -130,12 +130,13 @@ static void on_trace_result(const struct myco_result *result, void *data)
 void myco_core_trace(struct myco_core *core, const char *name, struct myco_slice key, bool is_read,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     const struct myco_septum_record *septum = myco_state_septum_named(core->state, name);
     if (!septum) {
         struct myco_err err = {0};
         int rc = core_check_formed(core, &err);
         if (!rc) rc = myco_err(&err, MYCO_ENOTFOUND, "there is no septum %s", name);
-        core_call_back_with_error(rc, err.message, cb, data);
+        core_fail_later(core, rc, err.message, cb, data);
         return;
     }
     struct trace_request *request = myco_alloc(sizeof *request);

@@ -131,7 +131,7 @@ static void finish_trace(struct subject_trace *trace, int status)
     struct myco_result result = {.status = status,
         .message = status ? "the node is closing" : "",
         .value = myco_buf_as_slice(&out)};
-    trace->cb(&result, trace->data);
+    MYCO_COMPLETE(trace->cb, trace->data, &result);
     myco_buf_free(&out);
     MYCO_MAP_EACH (struct traced_node, peer, &trace->traced_nodes) myco_buf_free(&peer->entries);
     myco_map_free_with_values(&trace->traced_nodes);
@@ -209,9 +209,10 @@ static void query_nodes(struct subject_trace *trace)
 void myco_core_trace_subject(
     struct myco_core *core, struct myco_slice subject, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct myco_err err = {0};
     if (myco_subject_check_short_only(subject, &err)) {
-        core_call_back_with_error(err.code, err.message, cb, data);
+        core_fail_later(core, err.code, err.message, cb, data);
         return;
     }
     struct subject_trace *trace = myco_alloc(sizeof *trace);

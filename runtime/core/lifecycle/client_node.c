@@ -29,7 +29,8 @@ static void on_caught_up(const struct myco_command_result *result, void *data)
     if (result->status || is_feature_active(core)) return;
     struct myco_err err;
     char cause[160] = "the feature 'client_nodes' is not active yet. See `pulse features`";
-    myco_state_explain_held(core->state, MYCO_FEATURE_CLIENT_NODES, cause, sizeof cause);
+    /* If the feature is not held, `cause` keeps its default. */
+    (void)myco_state_explain_held(core->state, MYCO_FEATURE_CLIENT_NODES, cause, sizeof cause);
     myco_err(&err, MYCO_EVERSION, "cannot join as a client node: %s", cause);
     core_fail_node_permanently(core, err.code, err.message);
 }

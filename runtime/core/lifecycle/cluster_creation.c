@@ -64,8 +64,11 @@ static void submit_cluster_init(
     if (core_store_previous_owner_failed(core))
         myco_command_init_skip_septum_ids(
             &body, MYCO_SEPTA_MAX * (incarnation - (manifest ? manifest->incarnation : 1)));
-    myco_commands_submit(core->commands, MYCO_COMMAND_INIT, &body,
+    int rc = myco_commands_submit(core->commands, MYCO_COMMAND_INIT, &body,
         core->options.store_lease_ms ? UINT32_MAX : INIT_TIMEOUT_MS, NULL, NULL);
+    /* core_bootstrap_advance() tries again, except in diskless mode, whose Raft group now exists. */
+    if (rc && core->options.store_lease_ms)
+        core_fail_node_permanently(core, rc, "cannot submit the command that creates the cluster");
 }
 
 /* Returns whether this node may submit INIT. In diskless mode, first forms the Raft group. */

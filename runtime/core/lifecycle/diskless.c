@@ -151,7 +151,8 @@ static void pass_on_leadership(struct myco_core *core)
     size_t count = myco_raft_log_servers(core->log, servers, MYCO_RAFT_LOG_SERVERS_MAX);
     const struct myco_raft_server *next = &servers[myco_random_u64(core->env) % count];
     if (next->role == MYCO_ROLE_VOTER && core_peer_is_up(core, next->id))
-        myco_raft_log_transfer_leadership(core->log, next->id);
+        /* After a failure, this node still leads, and tries again later. */
+        (void)myco_raft_log_transfer_leadership(core->log, next->id);
 }
 
 static void lead(struct myco_core *core)

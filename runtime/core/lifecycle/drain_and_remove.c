@@ -46,7 +46,7 @@ static void submit_leave_for(struct myco_core *core, const struct myco_member_re
             "connect to %s",
             leader ? core_member_name_or(core, leader, fallback_name) : fallback_name);
     myco_err_wrap(&err, rc, "remove");
-    core_call_back_with_error(rc, err.message, cb, data);
+    core_fail_later(core, rc, err.message, cb, data);
 }
 
 static void submit_removal(struct myco_core *core, const struct myco_member_record *record,
@@ -115,7 +115,7 @@ static void remove_if_no_last_copy(const struct myco_result *result, void *data)
         core_call_back_with_error(MYCO_ETIMEDOUT,
             "remove: the consensus leader did not answer in time", removal.cb, removal.data);
     else if (result->status)
-        removal.cb(result, removal.data);
+        MYCO_COMPLETE(removal.cb, removal.data, result);
     else if (check_no_last_copy(core, record, &err))
         core_call_back_with_error(err.code, err.message, removal.cb, removal.data);
     else
@@ -127,6 +127,7 @@ static void remove_if_no_last_copy(const struct myco_result *result, void *data)
 void myco_core_remove_member(struct myco_core *core, const char *member, bool force,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct myco_err err = {0};
     const struct myco_member_record *record = find_member(core, member, false);
     if (!record)
@@ -135,7 +136,7 @@ void myco_core_remove_member(struct myco_core *core, const char *member, bool fo
         myco_err(&err, MYCO_EBUSY,
             "remove: %s is running: stop it first, so that it hands over its data", record->name);
     if (!record || err.code) {
-        core_call_back_with_error(err.code, err.message, cb, data);
+        core_fail_later(core, err.code, err.message, cb, data);
         return;
     }
     if (force) {
@@ -184,15 +185,13 @@ static int check_drain(
 void myco_core_drain(struct myco_core *core, const char *member, bool undo, unsigned timeout_ms,
     myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct myco_err err = {0};
     struct myco_buf body = {0};
     const struct myco_member_record *record = find_member(core, member, true);
-    if (!record)
-        myco_err(&err, MYCO_ENOTFOUND, "drain: there is no member '%.64s'", member);
-    else if (!undo)
-        check_drain(core, record, &err);
-    if (!record || err.code) {
-        core_call_back_with_error(err.code, err.message, cb, data);
+    if (!record) myco_err(&err, MYCO_ENOTFOUND, "drain: there is no member '%.64s'", member);
+    if (!record || (!undo && check_drain(core, record, &err))) {
+        core_fail_later(core, err.code, err.message, cb, data);
         return;
     }
     myco_command_drain(&body, record->id, !undo);

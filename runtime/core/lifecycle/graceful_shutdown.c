@@ -80,7 +80,7 @@ static void close_journal(void *data)
     if (journal)
         myco_journal_close(journal, on_journal_closed, core);
     else
-        on_journal_closed(core);
+        myco_defer(core->env, &core->lifecycle->leave.completion, on_journal_closed, core);
 }
 
 static bool is_active_member(struct myco_core *core, uint64_t id)
@@ -288,7 +288,8 @@ static void transfer_raft_leadership(struct myco_core *core)
     }
     if (!successor_id) return;
     myco_lease_extend_before_leader_transfer(core->lease);
-    myco_raft_log_transfer_leadership(core->log, successor_id);
+    /* After a failure, the next step of the shutdown tries again, or the peers elect a leader. */
+    (void)myco_raft_log_transfer_leadership(core->log, successor_id);
 }
 
 /* Reports deleted data files. This overrides any advice to keep the directory, now incomplete. */
@@ -384,10 +385,8 @@ static void finish_leave(struct myco_core *core)
     transfer_raft_leadership(core);
     if (!core_member_has_failed(core)) myco_swim_leave(core->swim); /* Else it is declared dead. */
     /* Otherwise the store's lease expires, and the next cluster reports the possible loss. */
-    if (core_all_members_have_stopped(core) && !core->lifecycle->leave.result.code)
-        core_store_lease_release(core, close_journal, core);
-    else
-        close_journal(core);
+    bool may_release = core_all_members_have_stopped(core) && !core->lifecycle->leave.result.code;
+    if (!may_release || !core_store_lease_release(core, close_journal, core)) close_journal(core);
 }
 
 /* Returns whether this node is still a voter, and if so hands over any Raft leadership. A stopped
@@ -481,10 +480,9 @@ static bool awaits_stop_record(struct myco_core *core)
 {
     struct core_graceful_leave *leave = &core->lifecycle->leave;
     if (leave->stop_record == STOP_UNRECORDED && is_cluster_stopping(core) &&
-        !only_transient_members_remain(core)) {
-        leave->stop_record = STOP_RECORDING;
-        core_store_record_stop(core, on_stop_recorded, core);
-    }
+        !only_transient_members_remain(core))
+        leave->stop_record =
+            core_store_record_stop(core, on_stop_recorded, core) ? STOP_RECORDING : STOP_RECORDED;
     return leave->stop_record == STOP_RECORDING;
 }
 
@@ -506,7 +504,9 @@ static bool awaits_uploads(struct myco_core *core)
     if (leave->last_upload == LAST_UPLOAD_DRAINING &&
         (now_ms >= leave->drain_deadline_ms || !has_remote_writers(core, false))) {
         leave->last_upload = LAST_UPLOAD_RUNNING;
-        core_backup_begin_flush(core, true, leave->upload_deadline_ms, on_last_upload_ended, core);
+        if (!core_backup_begin_flush(
+                core, true, leave->upload_deadline_ms, on_last_upload_ended, core))
+            on_last_upload_ended(core);
     }
     if (leave->last_upload != (is_last ? LAST_UPLOAD_ENDED : LAST_UPLOAD_NONE)) return true;
     if (core->failed) return false;
@@ -634,14 +634,13 @@ static void flush_backup(void *data)
         begin_departure(core);
         return;
     }
-    if (!has_successor(core)) { /* The last upload follows at once. */
-        on_store_flushed(core);
-        return;
-    }
-    core_backup_begin_flush(
-        core, false, core->lifecycle->leave.upload_deadline_ms, on_store_flushed, core);
-    if (core->leave_stage == LEAVE_FLUSH)
+    /* Without a successor, the last upload follows at once. */
+    uint64_t deadline_ms = core->lifecycle->leave.upload_deadline_ms;
+    if (has_successor(core) &&
+        core_backup_begin_flush(core, false, deadline_ms, on_store_flushed, core))
         core_farewell_broadcast(core, CORE_FAREWELL_FLUSHING, MYCO_FEATURE_INTACT_COPIES);
+    else
+        on_store_flushed(core);
 }
 
 void myco_core_leave(
@@ -680,6 +679,7 @@ void core_leave_close(struct myco_core *core)
 {
     myco_timer_stop(&core->lifecycle->leave.step_timer);
     myco_timer_stop(&core->lifecycle->leave.handover_timer);
+    myco_defer_cancel(&core->lifecycle->leave.completion);
     if (core->lifecycle->closing_journal)
         myco_journal_cancel_close_callback(core->lifecycle->closing_journal);
 }

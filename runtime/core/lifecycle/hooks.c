@@ -16,6 +16,7 @@ static void open_lifecycle(struct myco_core *core)
 static void after_tick(struct myco_core *core)
 {
     core_labels_tick(core);
+    core_system_campaigns_tick(core);
     core_activation_waiters_poll(core, false);
     core_control_loops_tick(core);
     core_ack_leaving_peers(core); /* Polled: direct calls by host threads end silently. */

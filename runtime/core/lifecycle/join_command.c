@@ -18,6 +18,14 @@ static bool handle_join_result(struct myco_core *core, const struct myco_result 
     return false;
 }
 
+static void on_campaigned(const struct myco_result *result, void *data)
+{
+    struct myco_core *core = data;
+    int status = result->status;
+    if (status == MYCO_EFULL || status == MYCO_ETIMEDOUT || status == MYCO_EUNKNOWN)
+        core->lifecycle->must_campaign = true;
+}
+
 static void campaign_in_system_elections(struct myco_core *core)
 {
     static const char *const subsystems[] = {"mycel", "cytoplasm"};
@@ -25,8 +33,15 @@ static void campaign_in_system_elections(struct myco_core *core)
     for (int i = 0; i < 2; i++) {
         struct myco_buf body = {0};
         myco_command_write_election_name(&body, subsystems[i]);
-        myco_commands_submit(core->commands, MYCO_COMMAND_CAMPAIGN, &body, 60000, NULL, NULL);
+        myco_core_submit(core, MYCO_COMMAND_CAMPAIGN, &body, 60000, on_campaigned, core);
     }
+}
+
+void core_system_campaigns_tick(struct myco_core *core)
+{
+    if (!core->lifecycle->must_campaign || core->leaving || core->failed) return;
+    core->lifecycle->must_campaign = false;
+    campaign_in_system_elections(core);
 }
 
 static void on_joined(const struct myco_result *result, void *data)
@@ -87,7 +102,7 @@ void core_join_start(struct myco_core *core)
 
 static void on_repeated_join(const struct myco_result *result, void *data)
 {
-    handle_join_result(data, result);
+    (void)handle_join_result(data, result); /* core_labels_tick() repeats a failed update. */
 }
 
 void core_join_update(struct myco_core *core)

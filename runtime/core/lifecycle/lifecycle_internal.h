@@ -12,7 +12,8 @@ struct core_control_loop_stall_tracker {
 
 struct core_graceful_leave {
     struct myco_timer step_timer, handover_timer;
-    unsigned timeout_ms; /* The node gives up after this long without progress. */
+    struct myco_deferred completion; /* Ends the shutdown of a node without a journal. */
+    unsigned timeout_ms;             /* The node gives up after this long without progress. */
     uint64_t deadline_ms, stage_started_ms, leader_seen_ms;
     uint64_t upload_deadline_ms, drain_deadline_ms;
     enum {
@@ -45,6 +46,7 @@ struct core_lifecycle {
     bool is_announced;          /* This client node has sent its gossip record to all members. */
     bool is_cluster_diskless;   /* The last leader that this client node knew was diskless. */
     uint64_t has_log_since_ms;  /* When this client node first knew the members, or 0. */
+    bool must_campaign;         /* Its candidacies in the system elections may be missing. */
     bool must_repeat_join;      /* The cluster may have removed or forgotten this node. */
     uint64_t repeat_join_at_ms; /* When to repeat the JOIN, unless a leader is known by then. */
     struct core_graceful_leave leave;
@@ -59,6 +61,7 @@ void core_gossip_announce_failure(struct myco_core *core); /* Reports a fatal er
 void core_leave_tick(struct myco_core *core);
 void core_bootstrap_close(struct myco_core *core);
 void core_join_try(void *core); /* Submits the first JOIN, if that is possible now. */
+void core_system_campaigns_tick(struct myco_core *core);
 bool core_client_node_may_join(struct myco_core *core);
 void core_join_update(struct myco_core *core); /* Submits this node's member record again. */
 /* Sends the message to all peers that support the feature. */

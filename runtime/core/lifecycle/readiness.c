@@ -218,7 +218,7 @@ static void finish_readiness_wait(struct ready_waiter *waiter, int status, const
     struct myco_result result = {.status = status, .message = message};
     myco_timer_stop(&waiter->timer);
     myco_list_remove(&waiter->link);
-    waiter->cb(&result, waiter->data);
+    MYCO_COMPLETE(waiter->cb, waiter->data, &result);
     myco_free(waiter);
 }
 
@@ -248,6 +248,7 @@ void core_wake_readiness_waiters(struct myco_core *core)
 void myco_core_wait_ready(
     struct myco_core *core, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct ready_waiter *waiter = myco_alloc(sizeof *waiter);
     *waiter = (struct ready_waiter){.core = core, .timeout_ms = timeout_ms, .cb = cb, .data = data};
     myco_timer_init(&waiter->timer, core->env, on_wait_timer, waiter);

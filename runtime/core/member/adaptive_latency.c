@@ -64,7 +64,7 @@ static uint32_t consensus_pause_ms(struct myco_core *core)
         sorted_ms[position] = ms;
     }
     uint32_t leader_ms = core_node_loop_pause_ms(core, myco_raft_log_leader(core->log));
-    return max_u64(max_u64(core->member->lag.pause_ms, leader_ms), sorted_ms[voters.count / 2]);
+    return max_u32(max_u32(core->member->lag.pause_ms, leader_ms), sorted_ms[voters.count / 2]);
 }
 
 static void update_latency_estimates(struct myco_core *core)
@@ -83,15 +83,15 @@ static void update_latency_estimates(struct myco_core *core)
         raise_latency_to_max(&cluster, peer_latency);
         if (is_voter) raise_latency_to_max(&voter_latency, peer_latency);
         if (is_voter || peer->needs_lease) raise_latency_to_max(&holders, peer_latency);
-        any_pause_ms = max_u64(any_pause_ms, peer->pause_ms);
-        if (peer->needs_lease) holder_pause_ms = max_u64(holder_pause_ms, peer->pause_ms);
+        any_pause_ms = max_u32(any_pause_ms, peer->pause_ms);
+        if (peer->needs_lease) holder_pause_ms = max_u32(holder_pause_ms, peer->pause_ms);
         if (peer->rtt_us <= latency->rtt_us) continue;
         latency->slowest_peer = id;
         latency->rtt_us = peer->rtt_us;
     }
     uint32_t voter_pause_ms = any_pause_ms ? consensus_pause_ms(core) : 0;
     if (!myco_raft_log_is_sole_voter(core->log))
-        holder_pause_ms = max_u64(holder_pause_ms, voter_pause_ms);
+        holder_pause_ms = max_u32(holder_pause_ms, voter_pause_ms);
     latency->voter_rtt_ms = voter_latency.rtt_ms;
     cluster.rtt_ms += any_pause_ms;
     voter_latency.rtt_ms += voter_pause_ms;

@@ -40,6 +40,7 @@ void core_apply_lease_duration(struct myco_core *core)
 void myco_core_set_lease(
     struct myco_core *core, uint32_t lease_ms, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct myco_buf body = {0};
     myco_command_change_lease(&body, MYCO_LEASE_MINIMUM, lease_ms);
     myco_core_submit(core, MYCO_COMMAND_LEASE, &body, timeout_ms, cb, data);

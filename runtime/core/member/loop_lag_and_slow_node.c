@@ -51,7 +51,7 @@ static void record_slowness_change(struct core_lag *lag, uint64_t now_ms)
     }
     bool is_relapse =
         lag->recovered_at_ms && now_ms - lag->recovered_at_ms < MYCO_LAG_RELAPSE_WINDOW_MS;
-    lag->relapse_count = is_relapse ? min_u64(lag->relapse_count + 1, MYCO_LAG_RELAPSES_MAX) : 0;
+    lag->relapse_count = is_relapse ? min_u32(lag->relapse_count + 1, MYCO_LAG_RELAPSES_MAX) : 0;
     lag->slow_at_ms = now_ms;
 }
 
@@ -183,7 +183,7 @@ static bool should_leave_raft_candidacy_to_others(struct myco_core *core)
  * extended lease would make a slow node seem healthy, and give it its roles back. */
 static uint32_t base_lease_ms(const struct myco_core *core)
 {
-    return max_u64(or_default(core->state->lease.minimum_ms, core->options.lease_ms),
+    return max_u32(or_default_u32(core->state->lease.minimum_ms, core->options.lease_ms),
         myco_lease_length_for_rtt_ms(core->latency->voter_rtt_ms));
 }
 

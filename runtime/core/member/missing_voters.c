@@ -10,7 +10,7 @@
 void myco_core_set_known_members(
     struct myco_core *core, const struct myco_last_run_member *known, unsigned count)
 {
-    core->member->known_member_count = min_u64(count, MYCO_KNOWN_MEMBERS_MAX);
+    core->member->known_member_count = min_u32(count, MYCO_KNOWN_MEMBERS_MAX);
     for (unsigned i = 0; i < core->member->known_member_count; i++)
         core->member->known_members[i] = known[i];
 }

@@ -41,8 +41,9 @@ void core_store_refresh_owner_marker(struct myco_core *core);
 /* Returns whether the manifest predates `pulse backup claim`, and so must not be continued. */
 bool core_store_is_manifest_stale(
     const struct myco_core *core, const struct myco_manifest *manifest);
-/* Call it once the whole cluster is stopping and has uploaded its data. Records that in the store. */
-void core_store_record_stop(struct myco_core *core, void (*done)(void *data), void *data);
+/* Call it once the whole cluster is stopping and has uploaded its data. Records that in the store.
+ * Returns false, and never calls `done`, if this node cannot or need not do so. */
+bool core_store_record_stop(struct myco_core *core, void (*done)(void *data), void *data);
 
 /* These return whether a restarted primary may serve, and whether the elected backup leader may
  * start writing manifests. Call them repeatedly until they do. Both stop the node with an error if

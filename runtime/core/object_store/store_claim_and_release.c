@@ -119,10 +119,11 @@ static int check_can_claim_store(struct myco_core *core, struct myco_err *err)
 
 void core_store_claim(struct myco_core *core, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct myco_err err = {0};
     if (check_can_claim_store(core, &err)) {
         myco_err_wrap(&err, myco_err_code(&err), "cannot take ownership of the object store");
-        core_call_back_with_error(err.code, err.message, cb, data);
+        core_fail_later(core, err.code, err.message, cb, data);
         return;
     }
     struct store_claim *claim = myco_alloc(sizeof *claim);
@@ -135,10 +136,11 @@ void core_store_claim(struct myco_core *core, unsigned timeout_ms, myco_result_c
 
 void core_store_release(struct myco_core *core, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct myco_buf body = {0};
     if (core->options.store_lease_ms) {
-        core_call_back_with_error(
-            MYCO_ENOTSUP, "cannot release the object store: diskless mode depends on it", cb, data);
+        core_fail_later(core, MYCO_ENOTSUP,
+            "cannot release the object store: diskless mode depends on it", cb, data);
         return;
     }
     myco_command_store(&body, MYCO_STORE_RELEASE, 0);

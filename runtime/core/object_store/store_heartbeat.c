@@ -82,7 +82,9 @@ static void submit_store_binding(struct core_store *store, uint64_t now_ms)
         return;
     store->heartbeat.next_bind_ms = now_ms + STORE_RETRY_MS;
     myco_command_store(&body, MYCO_STORE_BIND, store->heartbeat.incarnation);
-    myco_commands_submit(core->commands, MYCO_COMMAND_STORE, &body, STORE_RETRY_MS, NULL, NULL);
+    /* After a refusal, this function runs again at `next_bind_ms`. */
+    (void)myco_commands_submit(
+        core->commands, MYCO_COMMAND_STORE, &body, STORE_RETRY_MS, NULL, NULL);
 }
 
 void store_heartbeat_tick(struct core_store *store)
@@ -110,22 +112,21 @@ void core_store_refresh_owner_marker(struct myco_core *core)
     core->store_check->heartbeat.epoch = 0;
 }
 
-void core_store_record_stop(struct myco_core *core, void (*done)(void *data), void *data)
+bool core_store_record_stop(struct myco_core *core, void (*done)(void *data), void *data)
 {
     struct core_store *store = core->store_check;
-    store->heartbeat.flush_cb = done;
-    store->heartbeat.flush_data = data;
     bool is_store_hung = store->heartbeat.writing &&
                          myco_now_ms(core->env) > store->heartbeat.began_ms + STOP_TIMEOUT_MS;
     /* The writer may have left when there was no quorum to elect another one. */
     if (!store_check_is_enabled(core) || !core_store_is_usable(core) || is_store_hung ||
-        (store_writer_election(core)->holder && !store_is_manifest_writer(core))) {
-        finish_flush(store);
-        return;
-    }
+        (store_writer_election(core)->holder && !store_is_manifest_writer(core)))
+        return false;
+    store->heartbeat.flush_cb = done;
+    store->heartbeat.flush_data = data;
     store->heartbeat.stopping = true;
     myco_timer_start(&store->heartbeat.deadline_timer, STOP_TIMEOUT_MS, 0);
     if (!store->heartbeat.writing) write_marker(store);
+    return true;
 }
 
 void store_heartbeat_open(struct core_store *store)

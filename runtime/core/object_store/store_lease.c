@@ -267,18 +267,16 @@ static void advance_release(struct myco_core *core)
     }
 }
 
-void core_store_lease_release(struct myco_core *core, void (*done)(void *data), void *data)
+bool core_store_lease_release(struct myco_core *core, void (*done)(void *data), void *data)
 {
     struct core_store_lease *lease = core_store_lease(core);
-    if (!*lease->key) {
-        done(data);
-        return;
-    }
+    if (!*lease->key) return false;
     lease->release_ms = myco_now_ms(core->env);
     lease->on_released = done;
     lease->release_data = data;
     myco_lease_invalidate(core->lease);
     advance_release(core);
+    return true;
 }
 
 /* A node without a vote remembers its leader forever, so this also checks the connection. */

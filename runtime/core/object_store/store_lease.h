@@ -52,7 +52,8 @@ void core_store_lease_advance(struct myco_core *core);
 void core_store_lease_set_claim(struct myco_core *core, uint64_t incarnation);
 /* Returns whether the store was claimed by a cluster that is newer than this node's. */
 bool core_store_lease_is_superseded(const struct myco_core *core);
-/* Gives up the lease at shutdown, so that the next cluster need not wait for it. */
-void core_store_lease_release(struct myco_core *core, void (*done)(void *data), void *data);
+/* Gives up the lease at shutdown, so that the next cluster need not wait for it. Returns false,
+ * and never calls `done`, if this node has no lease. */
+bool core_store_lease_release(struct myco_core *core, void (*done)(void *data), void *data);
 /* Returns whether the node is waiting for the store's lease, and if so, writes why. */
 bool core_store_lease_describe_wait(const struct myco_core *core, char *reason, size_t size);

@@ -170,7 +170,7 @@ void core_store_pack_status(struct myco_core *core, unsigned extra_fields, msgpa
     struct core_store *store = core->store_check;
     char reason[200] = "";
     if (!core_store_describe_problem(core, reason, sizeof reason) && core_backup_store(core))
-        backup_are_uploads_blocked(core, reason, sizeof reason);
+        (void)backup_are_uploads_blocked(core, reason, sizeof reason); /* If not, it stays empty. */
     msgpack_pack_map(pack, 9 + extra_fields);
     myco_pack_key_u64(pack, "lease_ms", core->options.store_lease_ms);
     myco_pack_key_str(pack, "loss", store->lease.loss_report);

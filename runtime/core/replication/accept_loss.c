@@ -67,7 +67,7 @@ static void finish_request(struct core_loss_request *loss, int status, const cha
 {
     struct myco_result result = {
         .status = status, .message = message, .value = myco_buf_as_slice(&loss->report)};
-    loss->cb(&result, loss->data);
+    MYCO_COMPLETE(loss->cb, loss->data, &result);
     myco_timer_stop(&loss->poll_timer);
     myco_list_remove(&loss->link);
     myco_map_free(&loss->awaited_nodes);
@@ -514,6 +514,7 @@ void myco_core_accept_loss(struct myco_core *core, const char *name, const uint3
     size_t count, unsigned flags, const char *reason, unsigned timeout_ms, myco_result_cb cb,
     void *data)
 {
+    MYCO_STARTS(cb, data);
     struct myco_err err = {0};
     const struct myco_septum_record *septum = myco_state_septum_named(core->state, name);
     if (!core_check_formed(core, &err) && !septum)
@@ -524,7 +525,7 @@ void myco_core_accept_loss(struct myco_core *core, const char *name, const uint3
             myco_err(&err, MYCO_ENOTFOUND, "%.64s has no shard %u: its shards are numbered 0 to %u",
                 name, shards[i], septum->options.shard_count - 1);
     if (err.code) {
-        core_call_back_with_error(err.code, err.message, cb, data);
+        core_fail_later(core, err.code, err.message, cb, data);
         return;
     }
     struct core_loss_request *loss = myco_alloc(sizeof *loss);

@@ -34,7 +34,10 @@ void core_replicas_remove_dead(struct myco_core *core)
         myco_command_change_set(&body, MYCO_SET_SHRINK, replica->septum, replica->index, set->epoch,
             set->version, node, 0);
     }
-    if (body.size) myco_commands_submit(core->commands, MYCO_COMMAND_SETS, &body, 5000, NULL, NULL);
+    if (!body.size) return;
+    /* This only saves time. The shard proposes the removal too once a write waits for the replica,
+     * and so does the leader once placement no longer wants it. */
+    (void)myco_commands_submit(core->commands, MYCO_COMMAND_SETS, &body, 5000, NULL, NULL);
 }
 
 /* Returns whether this is the only reachable one of several in-sync replicas. If this node left

@@ -14,7 +14,8 @@ static void advance_handovers(void *data)
 {
     struct myco_core *core = data;
     if (core->leaving) return; /* The shutdown advances them. */
-    core_hand_over_primaries(
+    /* The timer continues the handovers that remain. */
+    (void)core_hand_over_primaries(
         core, core_loop_lag(core)->is_slow, &core->replication->handover_timer);
 }
 

@@ -114,7 +114,7 @@ static void maintain_active_replicas(struct myco_core *core)
     size_t index_budget = BACKLOG_INDEX_WORK_MAX;
     wake_replicas_on_clock_jump(core, now_ms);
     CORE_EACH_ACTIVE (replica, core) {
-        core_write_buffer_move_to_table(replica);
+        (void)core_write_buffer_move_to_table(replica); /* The next tick retries. */
         core_expire_tick(replica);
         core_backlog_tick(replica, &index_budget);
         core_backlog_add_size(replica, 0, &backlog);

@@ -141,23 +141,25 @@ bool core_replica_has_successor(struct myco_core *core, const struct core_replic
     return find_successor(core, replica, EMERGENCY) != 0;
 }
 
-/* Clears the pending handovers, now that each has been applied or rejected. */
-static void on_handovers_applied(const struct myco_command_result *result, void *data)
+static void clear_pending_handovers(struct myco_core *core)
 {
-    struct myco_core *core = data;
-    if (result->status == MYCO_ECLOSED) return;
     core->replication->handover_in_flight = false;
     CORE_EACH_ACTIVE (replica, core) replica->handover_version = 0;
 }
 
+/* Each handover has now been applied or rejected. */
+static void on_handovers_applied(const struct myco_command_result *result, void *core)
+{
+    if (result->status != MYCO_ECLOSED) clear_pending_handovers(core);
+}
+
 static void submit_handovers(struct myco_core *core, struct myco_buf *body)
 {
-    struct myco_command_result error = {.status = MYCO_EFULL};
     core->replication->handover_in_flight = true;
     /* There is no timeout, as this node must not serve these shards until it knows the outcome. */
     if (myco_commands_submit(
             core->commands, MYCO_COMMAND_SETS, body, UINT32_MAX, on_handovers_applied, core))
-        on_handovers_applied(&error, core);
+        clear_pending_handovers(core);
 }
 
 static void cancel_handover(struct core_replica *replica)

@@ -226,8 +226,8 @@ void core_moves_pack_delay_reasons(struct myco_core *core, msgpack_packer *pack)
             obstacle_count += pack_transfer_delays(replica, septum, &ledger, &entries_packer);
     }
     msgpack_pack_array(pack, entries.failed ? 0 : obstacle_count);
-    if (obstacle_count && !entries.failed)
-        pack->callback(pack->data, (char *)entries.data, entries.size);
+    if (obstacle_count && !entries.failed) /* The buffer behind the packer records a failure. */
+        (void)pack->callback(pack->data, (char *)entries.data, entries.size);
     myco_buf_free(&entries);
     myco_ledger_free(&ledger);
 }

@@ -489,9 +489,9 @@ static void run_comparison_round(void *data)
         step_comparison(&round, comparison);
     if (round.unverified) drop_surplus_replicas(&round, core);
     core_compare_send_requests(core, &round.requests_by_node);
-    /* No callback is needed: the next comparison proposes a rejected or lost change again. */
     if (round.change_count)
-        myco_commands_submit(
+        /* The next comparison proposes a refused, rejected or lost change again. */
+        (void)myco_commands_submit(
             core->commands, MYCO_COMMAND_SETS, &round.changes, SUBMIT_TIMEOUT_MS, NULL, NULL);
     if (round.has_released_replicas) core_replicas_discard_unwanted(core);
     bool has_announced = round.unverified == 0 && announce_no_lost_writes(core);

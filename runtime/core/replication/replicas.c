@@ -97,19 +97,30 @@ static void on_write_complete(uint64_t token, int status, uint64_t version, void
 
 struct replica_set_proposal {
     struct myco_core *core;
-    uint64_t stream;
+    uint64_t stream, set_version;
 };
 
-static void on_proposal_applied(const struct myco_command_result *result, void *data)
+/* An accepted change needs no handling here: it arrives through the replicated state. A newer
+ * replica set has already ended the proposal, and the shard may since have made another. */
+static void end_proposal(struct replica_set_proposal *proposal, int status)
 {
-    struct replica_set_proposal *proposal = data;
-    struct core_replica *replica = result->status == MYCO_ECLOSED
-                                       ? NULL
-                                       : myco_map_get(&proposal->core->replicas, proposal->stream);
+    struct core_replica *replica =
+        status == MYCO_ECLOSED ? NULL : myco_map_get(&proposal->core->replicas, proposal->stream);
     if (replica) core_activate(replica);
-    /* An accepted change needs no handling here: it arrives through the replicated state. */
-    if (replica && result->status) myco_shard_on_proposal_rejected(replica->shard);
+    if (replica && status &&
+        myco_shard_replica_set(replica->shard)->version == proposal->set_version)
+        myco_shard_on_proposal_rejected(replica->shard);
     myco_free(proposal);
+}
+
+static void on_proposal_applied(const struct myco_command_result *result, void *proposal)
+{
+    end_proposal(proposal, result->status);
+}
+
+static void on_proposal_refused(const struct myco_result *result, void *proposal)
+{
+    end_proposal(proposal, result->status);
 }
 
 static uint64_t replica_key(const struct core_replica *replica, uint64_t node, uint64_t generation)
@@ -131,9 +142,19 @@ static bool may_rejoin(uint64_t node, uint64_t generation, void *data)
 
 static void on_barrier_reject_replica_removal(const struct myco_command_result *result, void *data)
 {
-    struct myco_command_result rejection = {
-        .status = result->status ? result->status : MYCO_EUNAVAILABLE};
-    on_proposal_applied(&rejection, data);
+    end_proposal(data, result->status ? result->status : MYCO_EUNAVAILABLE);
+}
+
+/* No timeout is set: until the outcome is known, old and new replicas must all ack writes. */
+static void submit_proposal(
+    struct core_replica *replica, uint8_t kind, struct myco_buf *body, myco_command_cb cb)
+{
+    struct myco_core *core = replica->core;
+    struct replica_set_proposal *proposal = myco_alloc(sizeof *proposal);
+    *proposal = (struct replica_set_proposal){
+        core, replica->journal_stream, myco_shard_replica_set(replica->shard)->version};
+    int rc = myco_commands_submit(core->commands, kind, body, UINT32_MAX, cb, proposal);
+    if (rc) core_fail_later(core, rc, "", on_proposal_refused, proposal);
 }
 
 /* Proposes to add or remove an in-sync replica. A primary without a lease may itself be cut off,
@@ -146,14 +167,8 @@ static void propose_in_sync_set_change(
     struct myco_core *core = replica->core;
     const struct myco_replica_set *set = myco_shard_replica_set(replica->shard);
     struct myco_buf body = {0};
-    struct myco_command_result error = {.status = MYCO_EFULL};
-    struct replica_set_proposal *proposal = myco_alloc(sizeof *proposal);
-    proposal->core = core;
-    proposal->stream = replica->journal_stream;
     if (kind == MYCO_PROPOSE_SHRINK && !myco_lease_is_valid(core->lease)) {
-        if (myco_commands_submit(core->commands, MYCO_COMMAND_BARRIER, &body, UINT32_MAX,
-                on_barrier_reject_replica_removal, proposal))
-            on_proposal_applied(&error, proposal);
+        submit_proposal(replica, MYCO_COMMAND_BARRIER, &body, on_barrier_reject_replica_removal);
         return;
     }
     myco_command_change_set(&body, kind == MYCO_PROPOSE_SHRINK ? MYCO_SET_SHRINK : MYCO_SET_EXPAND,
@@ -168,10 +183,7 @@ static void propose_in_sync_set_change(
             : "proposing to add a replica to the shard's set of in-sync replicas",
         "septum=%llu hypha=%u node=%016llx", (unsigned long long)replica->septum, replica->index,
         (unsigned long long)node);
-    /* No timeout is set: until the outcome is known, old and new replicas must all ack writes. */
-    if (myco_commands_submit(
-            core->commands, MYCO_COMMAND_SETS, &body, UINT32_MAX, on_proposal_applied, proposal))
-        on_proposal_applied(&error, proposal);
+    submit_proposal(replica, MYCO_COMMAND_SETS, &body, on_proposal_applied);
 }
 
 static void on_shard_state_replaced(void *data)
@@ -302,6 +314,11 @@ static void delete_replica(struct myco_core *core, struct core_replica *replica)
 
 static void on_barrier_applied(const struct myco_result *result, void *data);
 
+static bool awaits_barrier(const struct core_replica *replica)
+{
+    return replica->frozen_barrier > replica->core->replication->barriers_passed;
+}
+
 static void send_raft_read_barrier(struct myco_core *core)
 {
     if (core->replication->is_raft_barrier_in_flight || core->leaving) return;
@@ -323,25 +340,19 @@ static void on_barrier_applied(const struct myco_result *result, void *data)
 {
     struct myco_core *core = data;
     core->replication->is_raft_barrier_in_flight = false;
-    if (result->status == MYCO_ECLOSED) return;
-    if (result->status == 0) core->replication->barriers_passed = core->replication->barriers_sent;
+    if (result->status) return; /* core_replicas_tick() sends another. */
+    core->replication->barriers_passed = core->replication->barriers_sent;
     core_replicas_discard_unwanted(core);
 }
 
 void core_replicas_discard_unwanted(struct myco_core *core)
 {
-    bool needs_barrier = false;
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
-        if (!replica->frozen_barrier) continue;
-        if (replica->frozen_barrier > core->replication->barriers_passed) {
-            needs_barrier = true;
-            continue;
-        }
+        if (!replica->frozen_barrier || awaits_barrier(replica)) continue;
         if (may_be_last_surviving_copy(core, replica))
             continue; /* Kept for now; checked again later */
         if (core_compare_may_discard(replica)) delete_replica(core, replica);
     }
-    if (needs_barrier) send_raft_read_barrier(core);
 }
 
 /* Applies a new replica set. If the primary moves away, stream consumers are told to follow it. */
@@ -358,8 +369,7 @@ static void freeze_replica(
     struct myco_core *core, struct core_replica *replica, const struct myco_replica_set *set)
 {
     if (replica->frozen_barrier) {
-        if (replica->frozen_barrier <= core->replication->barriers_passed)
-            send_raft_read_barrier(core);
+        if (!awaits_barrier(replica)) send_raft_read_barrier(core);
         return;
     }
     configure_replica(replica, set);
@@ -632,7 +642,9 @@ void core_replicas_on_drain(struct myco_core *core, uint64_t node)
 
 void core_replicas_tick(struct myco_core *core)
 {
-    CORE_EACH_ACTIVE (replica, core)
+    CORE_EACH_ACTIVE (replica, core) {
+        if (awaits_barrier(replica)) send_raft_read_barrier(core);
         if (!replica->loading_epoch && !myco_shard_is_idle(replica->shard))
             myco_shard_tick(replica->shard);
+    }
 }

@@ -300,7 +300,8 @@ static void add_oversized_key(struct core_sender *sender, struct core_round *rou
 {
     struct myco_slice key = myco_buf_as_slice(&sender->oversized_key);
     struct myco_table_item queued;
-    if (myco_table_find(sender->queued, key, &queued)) add_key_to_round(round, &queued);
+    /* The round is empty, so the key is always added. */
+    if (myco_table_find(sender->queued, key, &queued)) (void)add_key_to_round(round, &queued);
     unqueue_key(sender, key);
     myco_buf_free(&sender->oversized_key);
 }

@@ -26,7 +26,7 @@ static void finish_request(const struct myco_result *result, void *data)
             result->message);
         reply.message = err.message;
     }
-    request->cb(&reply, request->data);
+    MYCO_COMPLETE(request->cb, request->data, &reply);
     myco_free(request);
 }
 
@@ -74,6 +74,7 @@ static void on_raft_barrier(const struct myco_result *result, void *data)
 void core_reshard_start(struct myco_core *core, const char *name, uint32_t shards, bool cancel,
     unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct reshard_request *request = myco_alloc(sizeof *request);
     *request = (struct reshard_request){.core = core,
         .shard_count = shards,

@@ -161,7 +161,7 @@ int core_serve_decoded_change(struct myco_core *core, struct core_replica *repli
     if (rc == 0) rc = core_outcome_apply_edits(replica, &input, &outcome);
     if (rc == 0) rc = core_log_outcome(core, replica, change->key, &outcome, fence, token);
     if (rc == 0 && input.item && !outcome.must_log_write && !outcome.status)
-        core_limits_record_key_access(replica, change->key);
+        (void)core_limits_record_key_access(replica, change->key); /* No item is used later. */
     myco_shard_unfreeze_clock(replica->shard);
     core_outcome_free(replica, &outcome);
     myco_buf_free(&latest.scratch);

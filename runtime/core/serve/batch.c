@@ -97,10 +97,8 @@ static int serve_get(struct core_batch *batch, const struct myco_septum_record *
 static bool follows_write(
     const struct core_batch *batch, const struct core_replica *replica, struct myco_slice key)
 {
-    struct myco_table_item latest;
-    if (!batch->has_writes) return false;
-    myco_shard_find_latest(replica->shard, key, &latest);
-    return latest.version > myco_shard_applied_offset(replica->shard);
+    return batch->has_writes &&
+           core_latest_version(replica, key) > myco_shard_applied_offset(replica->shard);
 }
 
 /* Counts the value that a get through the log will return. Returns false if it does not fit. */

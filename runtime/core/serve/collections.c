@@ -63,7 +63,8 @@ void core_compute_edit(const struct myco_change *change, const struct core_chang
     }
     uint64_t position = 0, count = 0;
     if (existing && existing->type != type) existing = NULL;
-    if (existing) myco_edits_removed_range(existing, change->value, &position, &count);
+    /* Other edits leave the range empty. */
+    if (existing) (void)myco_edits_removed_range(existing, change->value, &position, &count);
     if (existing)
         write_element_range(existing, position, count, out);
     else

@@ -83,8 +83,8 @@ void core_explain_rejected_write(struct myco_core *core, uint64_t septum, uint32
     int status, char reason[CORE_REASON_SIZE])
 {
     const struct core_replica *replica = core_replica_find(core, septum, shard);
-    if (replica && core_status_is_retryable(status))
-        core_check_write(replica, core_septum_of(replica), CORE_WRITE_DATA, reason);
+    if (replica && core_status_is_retryable(status)) /* Only the explanation is needed. */
+        (void)core_check_write(replica, core_septum_of(replica), CORE_WRITE_DATA, reason);
     core_limits_explain(core, septum, shard, status, reason, CORE_REASON_SIZE);
 }
 

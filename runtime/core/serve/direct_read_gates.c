@@ -205,7 +205,7 @@ void core_gate_close_by_index(struct myco_core *core, uint64_t septum, uint32_t 
 
 void core_gate_close(struct core_replica *replica)
 {
-    core_write_buffer_close(replica);
+    (void)core_write_buffer_close(replica); /* Writes that remain are moved at the next tick. */
     close_direct_read_gate(core_gate_of(replica));
 }
 

@@ -206,7 +206,8 @@ void core_write_buffers_poll(struct myco_core *core)
         struct core_gate *gate = buffers->dequeued_gates;
         buffers->dequeued_gates = gate->next_queued;
         __atomic_store_n(&gate->is_queued, false, __ATOMIC_SEQ_CST);
-        if (gate->buffer_owner) core_write_buffer_move_to_table(gate->buffer_owner);
+        /* Writes that remain are moved at the next tick. */
+        if (gate->buffer_owner) (void)core_write_buffer_move_to_table(gate->buffer_owner);
     } while (buffers->dequeued_gates && !myco_time_slice_expired(core->env, started_ns, 0));
     maintain_write_blocks(core);
     myco_timer_start(&buffers->poll_timer, buffers->dequeued_gates ? 0 : BUFFER_POLL_MS, 0);

@@ -20,9 +20,7 @@
 static bool has_write_in_flight(
     const struct core_replica *replica, const struct myco_table_item *item)
 {
-    struct myco_table_item latest;
-    myco_shard_find_latest(replica->shard, item->key, &latest);
-    return latest.version != item->version;
+    return core_latest_version(replica, item->key) != item->version;
 }
 
 bool core_expiry_is_uncommitted(

@@ -87,7 +87,7 @@ static uint64_t lock_epoch(const struct myco_core *core, const char *name)
     char lock[MYCO_STATE_NAME_MAX + 1];
     const char *slash = strchr(name, '/');
     size_t name_size = slash ? (size_t)(slash - name) : strlen(name);
-    uint32_t permit_slot = slash ? (uint32_t)strtoul(slash + 1, NULL, 10) : 0;
+    uint64_t permit_slot = slash ? strtoull(slash + 1, NULL, 10) : 0;
     if (name_size >= sizeof lock) return 0;
     memcpy(lock, name, name_size);
     lock[name_size] = 0;

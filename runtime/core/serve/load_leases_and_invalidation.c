@@ -137,10 +137,10 @@ bool core_backing_has_loader_expiry(const struct myco_septum_record *septum, boo
 
 static bool has_uncommitted_write(struct core_replica *replica, struct myco_slice key)
 {
-    struct myco_table_item latest, applied;
-    myco_shard_find_latest(replica->shard, key, &latest);
+    struct myco_table_item applied;
+    uint64_t latest_version = core_latest_version(replica, key);
     bool found = myco_table_find(myco_shard_table(replica->shard), key, &applied);
-    return myco_shard_is_locked(replica->shard) || latest.version != (found ? applied.version : 0);
+    return myco_shard_is_locked(replica->shard) || latest_version != (found ? applied.version : 0);
 }
 
 static int reply_with_value(struct core_replica *replica, const struct myco_septum_record *septum,

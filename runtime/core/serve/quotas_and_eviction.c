@@ -162,7 +162,8 @@ bool core_is_access_report_due(struct core_replica *replica, struct myco_table_i
     if (item->usage_hint)
         myco_table_touch(table, item);
     else
-        reinsert_entry(table, item->key, item); /* If this fails, the next read is forwarded too. */
+        /* If this fails, the next read is forwarded too. */
+        (void)reinsert_entry(table, item->key, item);
     return true;
 }
 
@@ -184,7 +185,7 @@ bool core_limits_find(struct myco_core *core, struct core_replica *replica, stru
     /* Adds usage data to an older entry. If memory is short, the entry stays as it is. */
     if (found && !item->usage_hint && myco_table_tracks_usage(table) &&
         reinsert_entry(table, key, item) == 0)
-        myco_table_find(table, key, item);
+        found = myco_table_find(table, key, item);
     if (found) myco_table_touch(table, item);
     core_hot_keys_record(replica, key);
     ++*(found ? &stats->hits : &stats->misses);
@@ -289,7 +290,6 @@ static uint64_t eviction_score(
 static bool consider_victim(const struct myco_table_item *item, void *data)
 {
     struct eviction_victim_search *search = data;
-    struct myco_table_item latest_item;
     uint64_t score = eviction_score(search, item);
     if (search->found && score <= search->best_score) return true;
     if (myco_map_get(search->spared_keys, spared_key_hash(item->key))) return true;
@@ -298,9 +298,9 @@ static bool consider_victim(const struct myco_table_item *item, void *data)
         search->skipped_for_write_behind = true;
         return true;
     }
-    myco_shard_find_latest(search->replica->shard, item->key, &latest_item);
-    search->skipped_write_pending |= latest_item.version != item->version;
-    if (latest_item.version != item->version) return true; /* A write to the key is in flight. */
+    bool has_write_in_flight = core_latest_version(search->replica, item->key) != item->version;
+    search->skipped_write_pending |= has_write_in_flight;
+    if (has_write_in_flight) return true;
     search->found = true;
     search->best_score = score;
     search->item = *item;

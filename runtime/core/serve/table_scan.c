@@ -124,7 +124,7 @@ static bool select_page(struct scan_step *step)
         struct myco_table_item item;
         key = myco_bytes(selection->keys[i]->key, selection->keys[i]->size);
         if (myco_table_find(myco_shard_table(step->shards[index].replica->shard), key, &item))
-            scan_item_if_unexpired(&item, index, step);
+            (void)scan_item_if_unexpired(&item, index, step); /* It also sets `is_stopped`. */
     }
     bool is_done = scan->is_stopped || !selection->cutoff_key;
     (query->is_reverse ? myco_key_range_end_before : myco_key_range_limit_after)(

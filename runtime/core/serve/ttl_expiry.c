@@ -164,9 +164,8 @@ static bool delete_expired(struct sweep_sample *sample)
             retry_after(sample, 0); /* The next scan finds the expiry of the remaining fields. */
             continue;
         }
-        struct myco_table_item latest;
-        myco_shard_find_latest(replica->shard, key, &latest);
-        if (latest.version == version && /* Otherwise, a newer write awaits its commit. */
+        /* If the versions differ, a newer write awaits its commit. */
+        if (core_latest_version(replica, key) == version &&
             log_expiry(replica, key, sample->now_ms, cause == BY_TTL ? 0 : version))
             return false;
         if (myco_shard_last_offset(replica->shard) > offset)

@@ -438,16 +438,16 @@ static void release_written_keys(
     struct core_replica *replica, struct core_backlog_index *index, uint64_t offset)
 {
     MYCO_LIST_EACH_OF (struct core_pending_key, pending, &index->keys, link) {
-        struct myco_table_item item, latest;
+        struct myco_table_item item;
         if (pending->version > offset) break;
         struct myco_write removal = {.op = MYCO_OP_DEL,
             .key = key_of(pending),
             .expires_ms = CORE_TOMBSTONE_DELETED,
             .if_expired = true,
             .cache_only = true};
-        myco_shard_find_latest(replica->shard, removal.key, &latest);
+        uint64_t latest_version = core_latest_version(replica, removal.key);
         if (myco_table_find(myco_shard_table(replica->shard), removal.key, &item) &&
-            core_is_tombstone(item.expires_ms) && latest.version == item.version &&
+            core_is_tombstone(item.expires_ms) && latest_version == item.version &&
             !core_backlog_is_unwritten(replica, &item) &&
             core_log_write(replica->core, replica, &removal, &(struct core_token){0}))
             return;

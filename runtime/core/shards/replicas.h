@@ -75,6 +75,7 @@ struct core_replica {
     uint64_t uploading_bytes, uploading_since_ms; /* The backup lag that is being uploaded. */
     uint64_t loaded_epoch;         /* The epoch in which it was loaded from a backup, or 0. */
     const char *exceeded_limit;    /* The limit for which a stream last rejected a message. */
+    bool is_load_unreported;       /* The command that records its load has yet to be submitted. */
     bool rejected_write_for_space; /* The last write that needed space was rejected. */
     int64_t reserved_write_bytes;  /* Reserved by in-flight writes. */
     int64_t claimed_entry_count;
@@ -146,6 +147,15 @@ uint32_t core_primary_count(struct myco_core *core);
 static inline bool core_replica_is_serving(const struct core_replica *replica)
 {
     return !replica->loading_epoch && myco_shard_is_serving(replica->shard);
+}
+
+/* On the primary, returns the version of the key's latest write, even if that is uncommitted. */
+static inline uint64_t core_latest_version(
+    const struct core_replica *replica, struct myco_slice key)
+{
+    struct myco_table_item latest;
+    (void)myco_shard_find_latest(replica->shard, key, &latest); /* It always sets the version. */
+    return latest.version;
 }
 
 /* Writes a note to disk that the journal may have lost acknowledged writes. */

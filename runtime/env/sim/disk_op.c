@@ -123,7 +123,8 @@ void myco__sim_fail_write(struct sim_volume *volume, struct sim_inode *inode, st
         end -= end % SECTOR_SIZE;
         bytes.size = end > offset ? (size_t)(end - offset) : 0;
     }
-    if (bytes.size > 0) myco__sim_inode_write(volume, inode, offset, bytes, false);
+    /* The write fails anyway, so a full disk only means that no part of it is stored. */
+    if (bytes.size > 0) (void)myco__sim_inode_write(volume, inode, offset, bytes, false);
     if (fails_in_sync) fail_sync(inode, file, error);
 }
 
@@ -131,8 +132,8 @@ static void fail_with_io_error(struct sim_op *op)
 {
     op->status = MYCO_EIO;
     if (op->kind != SIM_OP_WRITE || !op->sync) return;
-    if (op->volume->options.keeps_data_after_failed_sync)
-        myco__sim_inode_write(
+    if (op->volume->options.keeps_data_after_failed_sync) /* On a full disk, nothing is kept. */
+        (void)myco__sim_inode_write(
             op->volume, op->inode, op->offset, myco_bytes(op->bytes, op->size), false);
     fail_sync(op->inode, op->file, MYCO_EIO);
 }
@@ -144,7 +145,7 @@ static void fail_temporarily(struct sim_op *op, int error)
         myco__sim_fail_write(op->volume, op->inode, op->file, op->offset,
             myco_bytes(op->bytes, op->size), op->sync, error);
     else if (myco__sim_takes_effect(op->volume, error))
-        apply_op(op);
+        (void)apply_op(op); /* The caller gets `error` in any case. */
 }
 
 /* Applies the operation and sets its status. An injected EIO prevents the operation. If the shared
@@ -337,7 +338,7 @@ static void apply_interrupted_op(struct sim_op *op)
     if (op->file != NULL && op->file->sync_error != 0) return;
     op->sync = false; /* The write may be only partly durable. */
     if (op->kind == SIM_OP_WRITE || myco_sim_random_chance(&op->volume->random, 500000))
-        apply_op(op);
+        (void)apply_op(op); /* The caller has crashed, and gets no result. */
 }
 
 static void mark_cancelled(struct sim_op *op)

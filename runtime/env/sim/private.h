@@ -126,7 +126,7 @@ struct sim_link {
     uint64_t accept_handshake_id; /* ID of the peer's pending handshake, or 0 */
     uint64_t dial_generation;     /* Incremented to cancel a scheduled dial. */
     uint64_t accept_deadline_ns;  /* After this time, we may dial the peer ourselves. */
-    unsigned backoff_ms;
+    uint64_t backoff_ms;
     /* The state of the link's sending side. */
     struct sim_lane lanes[MYCO_LANE_COUNT];
     size_t in_flight_bytes; /* sent, but not yet received */

@@ -121,7 +121,8 @@ void myco_sim_free(struct myco_sim *sim); /* First crashes all running hosts, ca
 
 uint64_t myco_sim_now_ns(const struct myco_sim *sim); /* true time since the start, without drift */
 uint64_t myco_sim_now_ms(const struct myco_sim *sim);
-bool myco_sim_step(struct myco_sim *sim); /* Runs one event. Returns false if there is none. */
+MYCO_OPTIONAL_RESULT bool myco_sim_step(
+    struct myco_sim *sim); /* Runs one event. Returns false if there is none. */
 /* Runs all events of the next `ms` milliseconds, and advances the time by exactly that much. */
 void myco_sim_run_for(struct myco_sim *sim, uint64_t ms);
 /* Runs events until `done`, checked after each one, returns true. Returns false after `ms_max`. */

@@ -524,7 +524,7 @@ void sim_run_lasting_faults_phase(struct sim_world *world)
     sim_faults_heal_all(&lasting->faults);
     /* Delete the septa, because later phases assume that losing one node loses no shard. */
     if (await_condition(lasting, ensure_not_draining))
-        await_condition(lasting, ensure_septa_deleted);
+        (void)await_condition(lasting, ensure_septa_deleted); /* It reports its own violation. */
 }
 
 /* Injects transient crashes and partitions, so that the lasting faults hit a recovering cluster. */
@@ -551,7 +551,7 @@ void sim_lasting_run_seed(const struct sim_options *options, struct sim_outcome 
     sim_start_checks(world);
     if (sim_form_cluster(world) && prepare_septa(world->lasting) &&
         run_transient_faults(world->lasting))
-        check_progress_under_faults(world->lasting);
+        (void)check_progress_under_faults(world->lasting); /* It reports its own violation. */
     sim_finish_run(world, outcome);
     if (!options->quiet) sim_lasting_actor.report(world, stdout);
     sim_world_free(world);

@@ -477,7 +477,7 @@ static bool run_scenario(struct scale_run *scale)
         (unsigned long long)restarted.ready_ms, (unsigned long long)restarted.all_known_ms,
         (unsigned long long)restarted.all_reachable_ms);
     struct myco_memory_usage usage = {0};
-    myco_memory_measure(0, &usage);
+    (void)myco_memory_measure(0, &usage); /* If the system cannot tell, the report shows 0. */
     double wall_seconds = real_time_s() - start_s;
     printf("%-26s %.1f s of real time, %llu events, %ld MiB\n", "the simulation", wall_seconds,
         (unsigned long long)myco_sim_event_count(scale->sim), (long)(usage.used >> 20));

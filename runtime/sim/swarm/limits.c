@@ -178,7 +178,8 @@ static bool check_disk_use_within_limit(
 {
     struct myco_disk *disk = node->core->options.disk;
     uint64_t bytes = 0;
-    disk->ops->list_blocking(disk, prefix, sum_file_sizes, &bytes);
+    /* If an injected fault fails the listing, a later check measures the files. */
+    (void)disk->ops->list_blocking(disk, prefix, sum_file_sizes, &bytes);
     if (bytes > max_bytes && past_deadline)
         sim_fail(node->world,
             "at rest, n%u has %" PRIu64 " bytes in %s, and needs at most %" PRIu64, node->host + 1,

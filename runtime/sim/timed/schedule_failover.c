@@ -107,8 +107,9 @@ static void on_node_up(struct sim_node *node)
     struct sim_schedule_failover *timed = node->world->timed;
     if (!timed) return;
     timed->last_fire_ms[node->host] = 0;
-    myco_bus_subscribe(myco_core_bus(node->core), myco_str("timed.*"), myco_bytes(NULL, 0),
+    int rc = myco_bus_subscribe(myco_core_bus(node->core), myco_str("timed.*"), myco_bytes(NULL, 0),
         on_timed_message, node, &timed->subs[node->host], NULL);
+    MYCO_ASSERT(rc == 0);
 }
 
 static struct sim_node *random_running_node(struct sim_world *world)

@@ -32,6 +32,7 @@ static void test_before_formation(void)
     for (unsigned i = 1; i < MYCO_COMMANDS_PENDING_MAX; i++)
         myco_core_submit(core, MYCO_COMMAND_BARRIER, &body, 60000, NULL, NULL);
     myco_core_submit(core, MYCO_COMMAND_BARRIER, &body, 60000, on_reply, &reply);
+    run_for(1);
     ok(reply.calls && await(&reply) == MYCO_EUNAVAILABLE, "the queue of commands is bounded");
     core_labels_set(core, "zone=a");
     kill_node(0);
@@ -99,6 +100,19 @@ static void test_membership(void)
     expect(&reply, MYCO_EBUSY, "is running", "after which only the running one has that name");
     ok(core_access_is_known_member(core_of(0), "n2"), "a member's name is known");
     ok(!core_access_is_known_member(core_of(0), "n9"), "another name is not");
+    cluster_stop();
+}
+
+static void test_long_septum_name(void)
+{
+    char name[MYCO_STATE_NAME_MAX + 2] = "";
+    memset(name, 'a', MYCO_STATE_NAME_MAX);
+    cluster_start(1, 1, NO_STORE);
+    create_septum(name, "kind=cache hyphae=1");
+    name[MYCO_STATE_NAME_MAX] = 'b';
+    myco_core_septum_alter(core_of(0), name, 0, "replicas=2", 0, on_reply, &reply);
+    expect(
+        &reply, MYCO_ENOTFOUND, "1 to 63", "a long name does not alter the septum of its prefix");
     cluster_stop();
 }
 
@@ -275,6 +289,7 @@ int main(void)
     test_before_formation();
     test_before_start();
     test_membership();
+    test_long_septum_name();
     run_with_each_log(test_removed_node_stops);
     test_labels();
     test_older_member();

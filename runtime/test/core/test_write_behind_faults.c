@@ -189,10 +189,12 @@ static void test_flush(void)
     database.is_hung = true;
     write_rows(1);
     core_writers_flush(core, other_septum, on_answer, &other);
+    run_for(1);
     ok(other.calls && !other.status, "a flush does not wait for other caches");
     core_writers_flush(core, septum, on_answer, &first);
     is_int(await(&first), MYCO_ETIMEDOUT, "it times out if the database hangs");
     core_writers_flush(core, 0, on_answer, &second);
+    run_for(1);
     ok(second.calls && second.status == MYCO_ETIMEDOUT, "the next one then fails at once");
     run_for(2000);
     core_writers_flush(core, 0, on_answer, &first);

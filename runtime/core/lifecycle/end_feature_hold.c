@@ -39,7 +39,8 @@ static bool are_all_features_active(const struct myco_core *core)
 static void finish_request(struct activation_request *request, int status, const char *message)
 {
     myco_list_remove(&request->link);
-    request->cb(&(struct myco_result){.status = status, .message = message}, request->data);
+    struct myco_result result = {.status = status, .message = message};
+    MYCO_COMPLETE(request->cb, request->data, &result);
     myco_free(request);
 }
 
@@ -99,6 +100,7 @@ static void end_hold(const struct myco_result *result, void *data)
 void myco_core_activate_features(
     struct myco_core *core, bool force, unsigned timeout_ms, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct activation_request *request = myco_alloc(sizeof *request);
     if (!timeout_ms) timeout_ms = core->options.timeout_ms;
     *request = (struct activation_request){.core = core,

@@ -128,19 +128,26 @@ func (a *arguments) header(header Header) *C.struct_myco_header {
 	return &list[0]
 }
 
-func (a *arguments) count(name string, n int) C.uint {
-	if n < 0 || n > math.MaxInt32 {
-		reject("%s is %d, but must be from 0 to %d", name, n, math.MaxInt32)
+// inRange is the check for every number whose Go type is wider than its C type, or also has negative values.
+func inRange[T int | time.Duration](name string, value, low, high T) T {
+	if value < low || value > high {
+		reject("%s is %v, but must be from %v to %v", name, value, low, high)
 	}
-	return C.uint(n)
+	return value
+}
+
+func (a *arguments) count(name string, n int) C.uint {
+	return C.uint(inRange(name, n, 0, math.MaxInt32))
 }
 
 // millis rounds up, because the library takes 0 to mean the default.
-func (a *arguments) millis(d time.Duration) C.uint64_t {
-	if d < 0 {
-		reject("the duration %v must not be negative", d)
-	}
-	return (C.uint64_t(d) + 999_999) / 1_000_000
+func (a *arguments) millis(name string, d time.Duration) C.uint64_t {
+	return (C.uint64_t(inRange(name, d, 0, math.MaxInt64)) + 999_999) / 1_000_000
+}
+
+// toDuration converts milliseconds, and saturates at the longest time.Duration, about 292 years.
+func toDuration(millis uint64) time.Duration {
+	return time.Duration(min(millis, uint64(math.MaxInt64/time.Millisecond))) * time.Millisecond
 }
 
 // maxWaitMillis is the longest wait that the library supports, about 24 days.
@@ -149,11 +156,8 @@ const maxWaitMillis = math.MaxInt32
 // pollMillis is the longest wait of one read from a stream.
 const pollMillis = 10_000
 
-func (a *arguments) wait(d time.Duration) C.uint {
-	if a.millis(d) > maxWaitMillis {
-		reject("the duration %v must not exceed %v", d, maxWaitMillis*time.Millisecond)
-	}
-	return C.uint(a.millis(d))
+func (a *arguments) wait(name string, d time.Duration) C.uint {
+	return C.uint(a.millis(name, inRange(name, d, 0, maxWaitMillis*time.Millisecond)))
 }
 
 // timeout returns the time until the context's deadline, or 0 for the node's default.
@@ -162,7 +166,7 @@ func (a *arguments) timeout(ctx context.Context) C.uint {
 	if !ok {
 		return 0
 	}
-	return a.wait(min(max(time.Until(deadline), 1), maxWaitMillis*time.Millisecond))
+	return a.wait("the deadline", min(max(time.Until(deadline), 1), maxWaitMillis*time.Millisecond))
 }
 
 func orZero[T any](options *T) *T {

@@ -55,9 +55,9 @@ func (s *Stream) Consume(ctx context.Context, group string, o *ConsumeOptions) (
 			at:             o.Start.at,
 			filter:         a.list("Subjects", o.Subjects, " "),
 			order:          uint32(o.Ordering),
-			ack_ms:         a.wait(o.AckTimeout),
-			backoff_ms:     a.wait(o.Backoff),
-			backoff_ms_max: a.wait(o.MaxBackoff),
+			ack_ms:         a.wait("AckTimeout", o.AckTimeout),
+			backoff_ms:     a.wait("Backoff", o.Backoff),
+			backoff_ms_max: a.wait("MaxBackoff", o.MaxBackoff),
 			attempts:       a.count("MaxAttempts", o.MaxAttempts),
 			dead_letters:   a.optional(o.DeadLetters),
 		}

@@ -82,7 +82,6 @@ import "C"
 
 import (
 	"context"
-	"time"
 	"unsafe"
 )
 
@@ -120,7 +119,7 @@ func (b *Bucket) applyDirectly(ctx context.Context, op *Op, r *Result) bool {
 	switch outcome.status {
 	case 0:
 		r.Key, r.Version, r.Count = op.key, uint64(outcome.version), int64(outcome.count)
-		r.TTL = time.Duration(outcome.expires_in_ms) * time.Millisecond
+		r.TTL = toDuration(uint64(outcome.expires_in_ms))
 		if outcome.data != nil {
 			r.Value = C.GoBytes(outcome.data, C.int(outcome.size))
 			C.mygo_release(outcome.held)

@@ -34,7 +34,7 @@ func (e *event) more() bool              { return len(e.rest) > 0 }
 func (e *event) bool() bool              { return e.number() != 0 }
 func (e *event) string() string          { return string(e.bytes()) }
 func (e *event) time() time.Time         { return time.UnixMilli(int64(e.number())) }
-func (e *event) duration() time.Duration { return time.Duration(e.number()) * time.Millisecond }
+func (e *event) duration() time.Duration { return toDuration(e.number()) }
 func (e *event) status() error           { return statusError(C.int(e.number()), e.string()) }
 func (e *event) token() FencingToken     { return FencingToken{e.string(), e.number()} }
 

@@ -40,7 +40,7 @@ func (b *Bucket) Loader(load func(ctx context.Context, key string) ([]byte, erro
 			options := C.struct_myco_loader_options{
 				size:       C.sizeof_struct_myco_loader_options,
 				ttl_ms:     (&Op{ttl: o.TTL}).ttlMillis(a),
-				timeout_ms: a.wait(o.Timeout),
+				timeout_ms: a.wait("Timeout", o.Timeout),
 				loads_max:  a.count("MaxConcurrency", o.MaxConcurrency),
 			}
 			return C.myco_loader(b.c, &options, C.myco_load_cb(C.mygo_on_load), data, &loader, a.err())

@@ -143,19 +143,19 @@ func (o *Options) convert(a *arguments) C.struct_myco_options {
 		key:        a.optional(o.GossipKeyFile),
 		store:      a.optional(o.Store),
 		store_key:  a.optional(o.StoreKeyFile),
-		timeout_ms: a.wait(o.Timeout),
-		lease_ms:   a.wait(o.Lease),
+		timeout_ms: a.wait("Timeout", o.Timeout),
+		lease_ms:   a.wait("Lease", o.Lease),
 		memory_max: C.uint64_t(o.MaxMemory),
 		config:     a.optional(o.Config),
 
 		feature_hold:       a.optional(o.FeatureHold),
-		shutdown_upload_ms: C.uint64_t(a.wait(o.ShutdownUpload)),
+		shutdown_upload_ms: C.uint64_t(a.wait("ShutdownUpload", o.ShutdownUpload)),
 	}
 	if o.Diskless {
 		options.diskless = 1
 	}
-	options.store_lease_ms = C.uint(a.wait(o.StoreLease))
-	options.lua_ms = C.uint(a.wait(o.LuaTime))
+	options.store_lease_ms = a.wait("StoreLease", o.StoreLease)
+	options.lua_ms = a.wait("LuaTime", o.LuaTime)
 	if o.Client {
 		options.client = 1
 	}

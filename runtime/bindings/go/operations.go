@@ -117,7 +117,7 @@ func (op *Op) ttlMillis(a *arguments) C.uint64_t {
 	if op.ttl == NoExpiry {
 		return C.MYCO_TTL_NEVER
 	}
-	return a.millis(op.ttl)
+	return a.millis("TTL", op.ttl)
 }
 
 // A Result is the outcome of one [Op].

@@ -52,7 +52,7 @@ func (tx *Tx) Publish(subject string, data []byte, options *TxPublishOptions) {
 			key:          a.text(o.Key),
 			headers:      a.header(o.Header),
 			header_count: C.size_t(len(o.Header)),
-			delay_ms:     a.millis(max(o.Delay, 0)),
+			delay_ms:     a.millis("Delay", max(o.Delay, 0)),
 		}
 	}})
 }

@@ -154,7 +154,7 @@ func (r *jobReceiver) finish(j *Job, result jobResult) {
 	recorded := &receiver{once: true, deliver: func(e *event) { r.outcomes <- outcome{id, e.status()} }}
 	err := j.node.enter(recorded, func(a *arguments) C.int {
 		return C.myco_job_finish_delayed_async(
-			job, result.outcome, a.millis(result.delay), a.note(result.reason), onResult, a.data)
+			job, result.outcome, a.millis("the delay", result.delay), a.note(result.reason), onResult, a.data)
 	})
 	if err != nil {
 		r.isWatching = true

@@ -54,7 +54,7 @@ func (b *Bucket) WriteBehind(name string, write func(context.Context, ChangeBatc
 				size:      C.sizeof_struct_myco_write_behind_options,
 				prefix:    a.text(o.Prefix),
 				count_max: a.count("BatchSize", o.BatchSize),
-				wait_ms:   a.wait(o.Delay),
+				wait_ms:   a.wait("Delay", o.Delay),
 			}
 			return C.myco_write_behind(b.c, a.string(name), &options, C.myco_batch_cb(C.mygo_on_batch), data,
 				&writer, a.err())

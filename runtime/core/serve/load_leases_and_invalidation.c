@@ -181,6 +181,7 @@ static int recache_expired(struct core_replica *replica, const struct myco_septu
     if (!rc)
         rc = core_log_outcome(
             replica->core, replica, item->key, &outcome, &(struct myco_fence){0}, token);
+    if (!rc) replica->recached_version = myco_shard_last_offset(replica->shard);
     myco_buf_free(&uncompressed);
     myco_buf_free(&stored);
     return rc;
@@ -240,7 +241,9 @@ static int serve_invalidate(struct core_replica *replica, struct myco_slice key,
     if (!myco_read_done(&in)) return MYCO_EPROTO;
     if (has_uncommitted_write(replica, key)) return MYCO_EFULL;
     bool exists = myco_table_find(myco_shard_table(replica->shard), key, &item);
-    bool is_replaced = exists && item.version > awaited_version;
+    /* A newer write makes the invalidation unnecessary, but recache_expired() logs the old value
+     * again. If in doubt, wait and drop the entry, which a cache may do once it is written. */
+    bool is_replaced = exists && item.version > max_u64(awaited_version, replica->recached_version);
     if (is_replaced || (exists && core_backlog_is_unwritten(replica, &item))) {
         struct myco_result unwritten = {.status = MYCO_EFULL, .message = "", .count = item.version};
         struct myco_result replaced = {.message = ""};

@@ -54,7 +54,8 @@ struct core_replica {
     bool counted_as_primary;              /* It was the primary at the last load report. */
     struct core_expiry_sweep expiry;
     struct core_backlog_index *backlog; /* On a primary: pending changes per write-behind writer. */
-    bool backlog_full;                  /* Eviction found only entries awaiting write-behind. */
+    uint64_t recached_version; /* Of the last expired, unwritten entry that a load cached again. */
+    bool backlog_full;         /* Eviction found only entries awaiting write-behind. */
     /* A loader has requested a key of this shard (serve/load_leases_and_invalidation.c). */
     bool has_load_leases;
     /* It received a full copy, whose segment files are not checked yet. */

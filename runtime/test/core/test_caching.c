@@ -258,6 +258,29 @@ static void test_load_of_expired_entry(bool is_cache)
     myco_sim_free(world.trio.sim);
 }
 
+/* A load caches an expired, unwritten entry again. That is not a newer write of the application. */
+static void test_load_during_invalidation(void)
+{
+    struct answer invalidated = {0};
+    start_world(12, "kind=cache hyphae=1", 0);
+    struct key *key = &world.keys[1];
+    start_writer(0);
+    world.database_down = true;
+    change(0, PUT_WITH_TTL, key);
+    run(1000);
+    core_invalidate_cached_key(
+        core_of(0), world.septum, myco_str(key->name), 30000, on_answer, &invalidated);
+    run(100);
+    load(key);
+    run(500);
+    ok(!invalidated.done, "a load does not end an invalidation that waits for write-behind");
+    world.database_down = false;
+    is_int(await(&invalidated), 0, "it ends once the value is written");
+    key->history[key->count++] = key->row = EXTERNAL;
+    is_int(load(key).value, EXTERNAL, "and has dropped the value");
+    myco_sim_free(world.trio.sim);
+}
+
 static void on_left(void *count)
 {
     ++*(unsigned *)count;
@@ -517,6 +540,7 @@ int main(int argc, char **argv)
     test_expiry_of_written_entries();
     test_load_of_expired_entry(true);
     test_load_of_expired_entry(false);
+    test_load_during_invalidation();
     test_close(false);
     test_close(true);
     test_flush_with_slow_log_time();

@@ -373,9 +373,8 @@ static void request_snapshot(
 {
     if (outbox->snapshot) return;
     struct backup_export *export = new_export(backup, outbox, true);
-    /* If it must wait, a tick starts it too. */
     if (!needs_multipart(backup, snapshot_size(replica)))
-        (void)start_snapshot(backup, export, replica);
+        (void)start_snapshot(backup, export, replica); /* If it must wait, a tick starts it too. */
 }
 
 /* Returns whether to upload a snapshot. One is due when the uploads since the last one reach

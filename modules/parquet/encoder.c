@@ -208,8 +208,7 @@ static int buffer_text(lua_State *L)
 static int write_buffer(lua_State *L)
 {
     const struct myco_buf *buffer = luaL_checkudata(L, 1, BUFFER_TYPE);
-    int error = -myco_os_file_write(
-        (int)myco__check_integer(L, 2, "fd", 0, INT_MAX), buffer->data, buffer->size);
+    int error = -myco_os_file_write(myco__check_int(L, 2, "fd"), buffer->data, buffer->size);
     if (!error) {
         lua_pushinteger(L, (lua_Integer)buffer->size);
         return 1;

@@ -92,8 +92,8 @@ static int start_job(lua_State *L)
     static const char *const names[] = {"load", "read", "convert", NULL};
     static const enum job_action actions[] = {JOB_LOAD, JOB_OPEN, JOB_CONVERT};
     enum job_action action = actions[luaL_checkoption(L, 1, NULL, names)];
-    int input_fd = action == JOB_LOAD ? -1 : (int)myco__check_integer(L, 2, "fd", 0, INT_MAX);
-    int output_fd = action == JOB_CONVERT ? (int)myco__check_integer(L, 3, "fd", 0, INT_MAX) : -1;
+    int input_fd = action == JOB_LOAD ? -1 : myco__check_int(L, 2, "fd");
+    int output_fd = action == JOB_CONVERT ? myco__check_int(L, 3, "fd") : -1;
     struct parquet_job **handle = record_new_userdata(L, sizeof *handle, JOB_TYPE, 0);
 
     struct parquet_job *job = myco_alloc(sizeof *job);

@@ -229,7 +229,7 @@ int myco__batch_write_direct_io(lua_State *L)
 /* bulk(fd, size): creates a bulk writer for a file of this size that is open for appending. */
 static int new_bulk_writer(lua_State *L)
 {
-    int fd = (int)myco__check_integer(L, 1, "fd", 0, INT_MAX);
+    int fd = myco__check_int(L, 1, "fd");
     lua_Integer size = myco__check_integer(L, 2, "size", 0, INT64_MAX);
     struct bulk_writer **handle = lua_newuserdatauv(L, sizeof(struct bulk_writer *), 0);
     *handle = NULL;

@@ -73,7 +73,7 @@ static void on_read(uv_fs_t *request)
 int myco__batch_read_from_fd(lua_State *L)
 {
     struct record_batch *shared_batch = myco__check_record_batch(L, 1);
-    int fd = (int)myco__check_integer(L, 2, "fd", 0, INT_MAX);
+    int fd = myco__check_int(L, 2, "fd");
     lua_Integer offset = myco__opt_i64(L, 3, "offset", -1),
                 size = myco__check_integer(L, 4, "size", 1, INT32_MAX);
     myco__check_batch_has_no_rows(L, &shared_batch->batch);
@@ -101,7 +101,7 @@ int myco__batch_read_from_fd(lua_State *L)
 int myco__batch_read_from_page_cache(lua_State *L)
 {
     struct rec_batch *batch = &myco__check_record_batch(L, 1)->batch;
-    int fd = (int)myco__check_integer(L, 2, "fd", 0, INT_MAX);
+    int fd = myco__check_int(L, 2, "fd");
     lua_Integer offset = myco__check_i64(L, 3, "offset"),
                 size = myco__check_integer(L, 4, "size", 1, INT32_MAX);
     myco__check_batch_has_no_rows(L, batch);
@@ -313,7 +313,7 @@ static void on_written(uv_fs_t *request)
 int myco__batch_write_fd(lua_State *L)
 {
     struct record_batch *batch = myco__check_record_batch(L, 1);
-    int fd = (int)myco__check_integer(L, 2, "fd", 0, INT_MAX);
+    int fd = myco__check_int(L, 2, "fd");
     luaL_checktype(L, 4, LUA_TFUNCTION);
     struct myco_buf *out = &batch->encode_buffer;
     myco_buf_clear(out);
@@ -340,7 +340,7 @@ int myco__batch_write_fd(lua_State *L)
 int myco__batch_write_blocking(lua_State *L)
 {
     struct record_batch *lua_batch = myco__check_record_batch(L, 1);
-    int fd = (int)myco__check_integer(L, 2, "fd", 0, INT_MAX);
+    int fd = myco__check_int(L, 2, "fd");
     struct myco_buf *out = &lua_batch->encode_buffer;
     lua_settop(L, 3);
     myco_buf_clear(out);

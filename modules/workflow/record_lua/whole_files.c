@@ -143,7 +143,7 @@ static const struct rec_cell *find_text(
 static int start_read(lua_State *L)
 {
     struct rec_batch *batch = &myco__check_record_batch(L, 1)->batch;
-    int fd = (int)myco__check_integer(L, 4, "fd", 0, INT_MAX);
+    int fd = myco__check_int(L, 4, "fd");
     lua_Integer size = myco__check_integer(L, 5, "size", 0, INT32_MAX);
     struct rec_cell *cell = rec_ensure_by_name(batch, check_row(L, batch), myco__check_slice(L, 3));
     uint8_t *bytes = cell ? rec_batch_reserve(batch, (uint32_t)size) : NULL;

@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "base/parse_units.h"
 #include "bridge/dependencies.h"
+#include "core/cache/write_behind.h"
 #include "core/cache/write_behind_flush.h"
 #include "core/engine/engine.h"
 #include "core/member/gossip_key_format.h"
@@ -404,10 +405,21 @@ static void on_writers_flushed(const struct myco_result *result, void *data)
     node_components_close(node);
 }
 
+static bool may_have_cache_writers(struct myco_core *core)
+{
+    for (uint32_t i = 0; i < core->state->septum_count; i++) {
+        const struct myco_septum_record *septum = core->state->septa[i];
+        if (septum->writer_count && septum->options.kind == MYCO_SEPTUM_CACHE) return true;
+    }
+    return core_writers_deliver_now(core, 0, myco_now_ms(core->env));
+}
+
+/* The node accepts calls until the flush has ended, because the writers may need them. Even an
+ * empty flush takes a loop iteration, so it is skipped, and queued calls fail with ECLOSED. */
 static void on_bridge_stopped(void *data)
 {
     struct myco *node = data;
-    if (node->core)
+    if (node->core && may_have_cache_writers(node->core))
         core_writers_flush(node->core, 0, on_writers_flushed, node);
     else
         on_writers_flushed(NULL, node);

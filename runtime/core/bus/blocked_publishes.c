@@ -16,8 +16,12 @@
 #include "core/stream/stream.h"
 #include "stream/pubsub/bus.h"
 
-#define TIMEOUT_CHECK_MS 50
-#define COPIED_BYTES_MAX (16 * 1024 * 1024)
+#define TIMEOUT_CHECK_MS   50
+#define FAILED_RETRIES_MAX 64 /* Per run of the timer. */
+#define COPIED_BYTES_MAX   (16 * 1024 * 1024)
+/* Forcing frees more than necessary, because it visits every queue. */
+#define COPIED_BYTES_AFTER_FORCING (12 * 1024 * 1024)
+#define BACKLOG_BYTES_MIN          (1024 * 1024)
 
 static unsigned flags_of(const struct myco_pending_publish *pending)
 {
@@ -179,6 +183,12 @@ void core_publish_stored(struct myco_core *core, const struct myco_msg *msg)
     forward_message(core, MYCO_BUS_RELAYED, msg);
 }
 
+bool core_publish_has_backlog(const struct myco_core *core, struct myco_slice subject)
+{
+    return core->messages->copied_bytes >= BACKLOG_BYTES_MIN &&
+           core_subject_queue(core, &(struct myco_msg){.subject = subject});
+}
+
 static void retry_blocked_publishes(struct myco_core *core, struct myco_list *queue)
 {
     while (!myco_list_empty(queue)) {
@@ -200,6 +210,24 @@ void core_publish_on_capacity_available(void *data)
     }
 }
 
+/* No event reports that a send queue, or the queue of local deliveries, has drained. The timer
+ * therefore retries the queues in turn. */
+static void retry_next_queues(struct myco_core *core)
+{
+    uint32_t *cursor = &core->messages->retry_cursor;
+    for (unsigned failures = 0; failures < FAILED_RETRIES_MAX;) {
+        uint64_t key;
+        struct myco_list *queue = myco_map_next(&core->publish_queues, cursor, &key);
+        if (!queue) {
+            *cursor = 0;
+            return;
+        }
+        retry_blocked_publishes(core, queue);
+        failures += !myco_list_empty(queue);
+        free_queue_if_empty(core, key, queue);
+    }
+}
+
 static int force_publish(struct myco_core *core, const struct myco_pending_publish *pending)
 {
     return core_publish_message(
@@ -210,12 +238,13 @@ static int force_publish(struct myco_core *core, const struct myco_pending_publi
  * each queue, because all messages have the same timeout. */
 static void end_waits(struct myco_core *core, uint64_t until_ms, int status, const char *message)
 {
+    size_t copied_bytes_max = has_too_many_copies(core) ? COPIED_BYTES_AFTER_FORCING : SIZE_MAX;
     MYCO_MAP_EACH_PAIR (struct myco_list, queue, key, &core->publish_queues) {
         for (struct myco_list *last_kept = queue; last_kept->next != queue;) {
             struct myco_pending_publish *next =
                 MYCO_CONTAINER(last_kept->next, struct myco_pending_publish, link);
             bool is_due = next->deadline_ms <= until_ms;
-            if (!is_due && !has_too_many_copies(core)) break;
+            if (!is_due && core->messages->copied_bytes <= copied_bytes_max) break;
             if (next->is_forwarded)
                 finish_publish(next, force_publish(core, next), "");
             else if (is_due)
@@ -230,8 +259,7 @@ static void end_waits(struct myco_core *core, uint64_t until_ms, int status, con
 static void expire_publishes(void *data)
 {
     struct myco_core *core = data;
-    /* No event reports that a send queue, or the queue of local deliveries, has drained. */
-    core_publish_on_capacity_available(core);
+    retry_next_queues(core);
     end_waits(core, myco_now_ms(core->env), MYCO_ETIMEDOUT,
         "timed out waiting for space in a subscriber's buffer");
     if (core->publish_queues.count)

@@ -36,6 +36,9 @@ void myco_core_publish_enqueue(struct myco_core *core, struct myco_pending_publi
 /* Forwards a message that a stream has stored. If it has to wait for a subscriber, it is copied.
  * Subscribers that miss it get a gap. */
 void core_publish_stored(struct myco_core *core, const struct myco_msg *msg);
+/* Returns true if messages wait on this subject, and the copies on all subjects take 1 MiB or more.
+ * A caller of core_publish_stored() should then pause if it can. */
+bool core_publish_has_backlog(const struct myco_core *core, struct myco_slice subject);
 
 struct myco_core_request {
     struct myco_slice subject, data, headers; /* borrowed for the call */

@@ -9,6 +9,7 @@ struct core_messaging_state {
     uint64_t next_inbox_number;
     struct myco_bus_sub *inbox_sub;
     struct myco_timer blocked_publish_timer;
+    uint32_t retry_cursor;        /* The timer's position in core->publish_queues. */
     size_t copied_bytes;          /* The copies of forwarded messages that wait. */
     struct myco_map queue_groups; /* name hash → struct core_queue_group */
     struct myco_deferred queue_groups_refresh;

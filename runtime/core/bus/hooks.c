@@ -46,7 +46,6 @@ static void take_handles(struct myco_core *core, struct myco_core *old)
 
 static void stop_bus(struct myco_core *core)
 {
-    core_queue_groups_close(core);
     core_services_close(core);
 }
 
@@ -58,6 +57,7 @@ static void close_bus(struct myco_core *core)
 
 static void free_bus_state(struct myco_core *core)
 {
+    core_queue_groups_close(core); /* Not earlier, because a closing core still publishes. */
     myco_free(core->messages);
 }
 

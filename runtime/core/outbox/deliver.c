@@ -155,14 +155,16 @@ static uint64_t compute_delivered_floor(const struct core_outbox *outbox)
     return lowest_version - 1;
 }
 
-/* Returns true if earlier messages on the next entry's subject still wait for a subscriber. */
-static bool waits_for_subscriber(const struct core_lane *lane)
+/* Returns true if a backlog on the next entry's subject waits for a subscriber. Like a publisher,
+ * a lane waits at most for the default timeout, because others can keep the subject's queue full. */
+static bool waits_for_subscriber(const struct core_lane *lane, uint64_t now_ms)
 {
     struct myco_core *core = lane->outbox->replica->core;
     struct core_outbox_value value;
     return lane->kind == CORE_OUTBOX_MESSAGE && core->publish_queues.count &&
+           now_ms - lane->last_progress_ms < core->options.timeout_ms &&
            core_outbox_read(lane->outbox, core_lane_first(lane), &value) &&
-           core_subject_queue(core, &(struct myco_msg){.subject = value.item.name});
+           core_publish_has_backlog(core, value.item.name);
 }
 
 /* Sends each target's next entries. At level=object, an entry is sent only after it is backed up,
@@ -185,7 +187,7 @@ static void start_deliveries(void *data)
         if (!lane->target_septum && lane->kind != CORE_OUTBOX_MESSAGE)
             core_timed_create_septum(core);
         if (!lane->target_septum || lane->op || now_ms < lane->retry_at_ms) continue;
-        if (waits_for_subscriber(lane)) {
+        if (waits_for_subscriber(lane, now_ms)) {
             myco_text_copy(lane->error, sizeof lane->error, "a subscriber's buffer is full");
             continue;
         }

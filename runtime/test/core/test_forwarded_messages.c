@@ -199,13 +199,14 @@ static void on_committed(const struct myco_result *results, size_t count, void *
     on_answer(results, answer);
 }
 
-static void start_commit(uint64_t septum, struct myco_slice data, struct answer *answer)
+static void start_commit(
+    uint64_t septum, const char *subject, struct myco_slice data, struct answer *answer)
 {
     struct myco_change change = {.kind = MYCO_CHANGE_PUT, .key = myco_str("k")};
     struct myco_buf bytes = {0};
     core_change_list_encode(&(const struct myco_change *){&change}, 1, &bytes);
     if (core_outbox_list_write(
-            &(struct myco_outbox_item){"s", .data = data}, 1, false, &bytes, NULL))
+            &(struct myco_outbox_item){subject, .data = data}, 1, false, &bytes, NULL))
         bail_out("cannot encode the outbox item");
     myco_core_commit(core_of(0), septum, myco_buf_as_slice(&bytes), 0, NULL, on_committed, answer);
     myco_buf_free(&bytes);
@@ -223,7 +224,7 @@ static void test_outbox(void)
     subscribe(&slow, primary_host(septum), "s", true);
     subscribe(&fast, primary_host(septum), "s", false);
     for (; count < PUBLISHES_MAX; count++) {
-        start_commit(septum, numbered_data(count, LARGE_SIZE), &answer);
+        start_commit(septum, "s", numbered_data(count, LARGE_SIZE), &answer);
         if (await(&answer)) break;
     }
     is_int(
@@ -234,6 +235,44 @@ static void test_outbox(void)
     is_int(slow.received, count, "the subscriber then receives every message");
     is_int(fast.received, count, "and the other subscriber misses nothing");
     ok(!slow.is_out_of_order && !fast.is_out_of_order, "its messages stay in order");
+    scenario_stop();
+}
+
+static void commit(uint64_t septum, const char *subject, struct myco_slice data)
+{
+    struct answer answer = {0};
+    start_commit(septum, subject, data, &answer);
+    require(&answer, "commit a transaction");
+}
+
+static void test_outbox_passes_blocked_subject(void)
+{
+    struct subscriber slow, other;
+    node_options.timeout_ms = TIMEOUT_MS;
+    scenario_start();
+    open_septum("events", "hyphae=1 replicas=0", "s.*");
+    uint64_t septum = open_septum("orders", "kind=durable hyphae=1 replicas=0", NULL);
+    unsigned host = primary_host(septum);
+    subscribe(&slow, host, "s.blocked", true);
+    subscribe(&other, host, "s.other", false);
+    fill(&slow, "s.blocked");
+    for (unsigned i = 0; i < 3; i++) {
+        commit(septum, "s.blocked", zeros(100));
+        run_for(50);
+    }
+    commit(septum, "s.other", zeros(100));
+    run_for(200);
+    is_int(other.received, 1, "a few waiting messages do not delay an outbox's other subjects");
+
+    struct myco_msg relayed = {myco_str("s.blocked"), .data = zeros(LARGE_SIZE)};
+    for (unsigned i = 0; i < 8; i++) core_publish_stored(core_of(host), &relayed);
+    commit(septum, "s.blocked", zeros(100));
+    commit(septum, "s.other", zeros(100));
+    for (unsigned waited_ms = 0; waited_ms < 2 * TIMEOUT_MS; waited_ms += 100) {
+        core_publish_stored(core_of(host), &relayed);
+        run_for(100);
+    }
+    is_int(other.received, 2, "other publishers that keep waiting do not stop an outbox forever");
     scenario_stop();
 }
 
@@ -265,7 +304,7 @@ static void test_outbox_loses_reply(void)
     start_with_stream();
     uint64_t septum = open_septum("orders", "kind=durable hyphae=1 replicas=0", NULL);
     subscribe(&subscriber, 0, "s", false);
-    start_commit(septum, zeros(1), &answer);
+    start_commit(septum, "s", zeros(1), &answer);
     run_until(intercept_delivery, primary_of(septum), "a delivery");
     run_for(2000);
     ok(subscriber.received == 0 && subscriber.missed == 1,
@@ -325,6 +364,71 @@ static void test_full_delivery_queue(void)
     scenario_stop();
 }
 
+static void forward_on_own_subject(unsigned number)
+{
+    char subject[32];
+    snprintf(subject, sizeof subject, "key.%u", number);
+    core_publish_committed(core_of(0), &(struct myco_msg){myco_str(subject), .data = zeros(16384)});
+}
+
+/* Key events have one subject per key, so one subscriber can block many subjects. */
+static void test_many_waiting_subjects(void)
+{
+    struct subscriber slow;
+    unsigned count = 0;
+    node_options.timeout_ms = 10000;
+    scenario_start();
+    subscribe(&slow, 0, "key.*", true);
+    fill(&slow, "key.first");
+    while (count < 900) forward_on_own_subject(count++);
+    uint64_t attempts_before = metric_total(MYCO_METRIC_PUBLISH_HELD);
+    run_for(1000);
+    ok(metric_total(MYCO_METRIC_PUBLISH_HELD) - attempts_before < 2 * count,
+        "the timer does not retry every waiting subject each time");
+    attempts_before = metric_total(MYCO_METRIC_PUBLISH_HELD);
+    while (count < 1150) {
+        forward_on_own_subject(count++);
+        run_for(1);
+    }
+    ok(metric_total(MYCO_METRIC_PUBLISH_HELD) - attempts_before < 3 * count,
+        "nor does each message that exceeds the memory limit");
+    resume(&slow);
+    scenario_stop();
+}
+
+static int refuse_policy(
+    int kind, struct myco_slice input, struct myco_buf *result, struct myco_err *err, void *data)
+{
+    (void)kind, (void)input, (void)result, (void)data;
+    return myco_err(err, MYCO_EPOLICY, "no such policy");
+}
+
+/* Routing a message to a queue group schedules the `queue` policy, which must not outlive a core. */
+static void test_close_with_queue_group(void)
+{
+    struct subscriber slow;
+    struct myco_sub_options options = {.queue = "workers"};
+    struct myco_bus_sub *sub;
+    node_options.policy.evaluate = refuse_policy;
+    scenario_start();
+    for (unsigned host = 0; host < CORE_TRIO; host++)
+        if (myco_bus_subscribe_with(
+                core_of(host)->bus, myco_str("s"), &options, ignore_message, NULL, &sub, NULL))
+            bail_out("cannot subscribe");
+    subscribe(&slow, 0, "s", true);
+    fill(&slow, "s");
+    core_publish_stored(core_of(0), &(struct myco_msg){myco_str("s")});
+    myco_bus_on_routing_costs_changed(core_of(0)->bus); /* As when a member leaves. */
+    struct myco_env *env = core_of(0)->env;
+    const struct myco_list *refresh = &core_of(0)->messages->queue_groups_refresh.link;
+    myco_core_free(core_of(0));
+    trio.nodes[0].core = NULL;
+    MYCO_LIST_EACH (link, &env->deferred_calls)
+        if (link == refresh) bail_out("a freed core still has a deferred call");
+    ok(true, "a core closes while a message waits for a queue group");
+    scenario_stop();
+}
+
 int main(void)
 {
     test_stored_messages_wait(0, 10, 600);
@@ -334,9 +438,12 @@ int main(void)
     test_memory_is_bounded(1);
     test_unpublishable_message();
     test_outbox();
+    test_outbox_passes_blocked_subject();
     test_outbox_loses_reply();
     test_exhausted_notice();
     test_job_announcement();
     test_full_delivery_queue();
+    test_many_waiting_subjects();
+    test_close_with_queue_group();
     return plan_done();
 }

@@ -150,11 +150,24 @@ static void send_to_all_peers(struct myco_bus *bus, const struct myco_msg *msg, 
             myco__credit_use(bus, interest, bus->message_size);
         else if (interest->peer->lost_stamp == bus->match_stamp)
             MYCO__ARRAY_ADD(&bus->lost_interests, interest);
-        else if (interest->peer->failed_stamp != bus->match_stamp)
+    }
+}
+
+/* Call it only once the publish cannot fail with EFULL, because a retry would be counted again. */
+static void count_missed_by_peers(struct myco_bus *bus, struct myco_slice subject)
+{
+    for (size_t i = 0; i < bus->plain_interests.count; i++) {
+        struct myco__interest *interest = bus->plain_interests.items[i];
+        const struct myco__peer *peer = interest->peer;
+        if (peer->plain_stamp == bus->match_stamp || peer->lost_stamp == bus->match_stamp) continue;
+        if (peer->failed_stamp != bus->match_stamp)
             record_missed_delivery(bus, interest); /* The peer has stopped acknowledging. */
         else
             interest->credit.missed_count++; /* The peer is offline, and is told on reconnect. */
     }
+    for (size_t i = 0; i < bus->lost_interests.count; i++)
+        record_missed_delivery(bus, bus->lost_interests.items[i]);
+    myco__count_missed_by_offline_peers(bus, subject);
 }
 
 static void clear_publish_target_peers(struct myco_bus *bus)
@@ -240,13 +253,11 @@ int myco_bus_publish_with(struct myco_bus *bus, const struct myco_msg *original,
     MYCO_METRIC_ADD(bus->env->metrics, PUBLISHED, 1);
     size_t node_count = 0;
     send_to_all_peers(bus, &msg, &node_count);
-    myco__count_missed_by_offline_peers(bus, msg.subject);
     myco__drop_remotely_served_choices(bus);
     myco__dedup_drop_duplicates(bus, msg.id);
     size_t local_count = bus->chosen.count;
     if (bus->lost_interests.count > 0 && node_count + local_count == 0) return fail_full(bus, err);
-    for (size_t i = 0; i < bus->lost_interests.count; i++)
-        record_missed_delivery(bus, bus->lost_interests.items[i]);
+    count_missed_by_peers(bus, msg.subject);
     if (bus->is_forced) myco__skip_overfull_choices(bus);
     if (flags & MYCO_BUS_NOW && myco_list_empty(&bus->queue))
         myco__deliver_now(bus, &msg); /* Callbacks may publish, which overwrites bus->chosen. */

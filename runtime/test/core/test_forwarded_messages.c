@@ -396,6 +396,27 @@ static void test_many_waiting_subjects(void)
     scenario_stop();
 }
 
+static void test_retries_are_not_missed_messages(void)
+{
+    struct subscriber congested, offline;
+    struct myco_msg msg = {myco_str("s"), .data = zeros(16384)};
+    unsigned count = 0;
+    send_queue_size_max = 64 * 1024;
+    scenario_start();
+    subscribe(&congested, 1, "s", false);
+    subscribe(&offline, 2, "s", false);
+    myco_sim_isolate(trio.sim, 2);
+    run_for(20000);
+    while (myco_core_publish(core_of(0), &msg, NULL, NULL) == 0) count++;
+    core_publish_stored(core_of(0), &msg);
+    run_for(1000);
+    myco_sim_repair_all_links(trio.sim);
+    run_for(20000);
+    is_int(congested.received, count + 1, "a message waits until a send queue has drained");
+    is_int(offline.missed, count + 1, "a disconnected subscriber's gap counts it once");
+    scenario_stop();
+}
+
 static int refuse_policy(
     int kind, struct myco_slice input, struct myco_buf *result, struct myco_err *err, void *data)
 {
@@ -444,6 +465,7 @@ int main(void)
     test_job_announcement();
     test_full_delivery_queue();
     test_many_waiting_subjects();
+    test_retries_are_not_missed_messages();
     test_close_with_queue_group();
     return plan_done();
 }

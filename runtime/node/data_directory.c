@@ -80,8 +80,7 @@ static int warn_if_data_directory(const char *name, void *data)
 static void warn_if_host_renamed(struct myco *node)
 {
     bool is_named = (node->options.name && *node->options.name) || node->options.data;
-    /* The warning is optional. */
-    if (!is_named && !has_node_data(node->data))
+    if (!is_named && !has_node_data(node->data)) /* The warning is optional. */
         (void)myco_os_list(".", warn_if_data_directory, node);
 }
 

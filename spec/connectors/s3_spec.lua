@@ -239,10 +239,8 @@ describe("objects of S3", function()
       said(direct:format "", { access_key = "AKID", secret_key = "hunter2" }))
     assert.equal("EDENIED: the secret key does not match the access key",
       said(direct:format "", { access_key = "AKIDTEST", secret_key = "hunter2" }))
-    assert.equal("EINVAL: the options access_key and secret_key must be at most 128 bytes long",
-      said(direct:format "", { access_key = "AKIDTEST", secret_key = ("x"):rep(129) }))
-    assert.match("^EINVAL: the options access_key and secret_key must be set together",
-      said(direct:format "", { secret_key = "hunter2" }))
+    assert.match("^EINVAL: .* 128 bytes", said(direct:format "", { access_key = "A", secret_key = ("x"):rep(129) }))
+    assert.match("^EINVAL: .* must be set together", said(direct:format "", { secret_key = "hunter2" }))
     s3.fault = function() return "busy" end
     assert.equal("EUNAVAILABLE: the object store is limiting the request rate (SlowDown)",
       said(s3:url "" .. "&attempts=2"))

@@ -32,11 +32,14 @@ struct septum_request {
     void *data;
 };
 
-static void finish_request(struct septum_request *request, const struct myco_result *result)
+/* An ID must be reported in the same step as its lookup. Otherwise the caller could create a handle
+ * for a septum whose deletion or renaming it has already missed. */
+static void finish_request(const struct myco_result *result, void *data)
 {
+    struct septum_request *request = data;
     myco_timer_stop(&request->timer);
     myco_list_remove(&request->link);
-    core_complete_later(request->core, result, request->cb, request->data);
+    MYCO_COMPLETE(request->cb, request->data, result);
     myco_free(request->options_text);
     myco_free(request->subjects);
     myco_free(request);
@@ -114,7 +117,7 @@ static bool check_deletable(struct septum_request *request, const struct myco_se
     else
         return true;
     struct myco_result error = {.status = err.code, .message = err.message};
-    finish_request(request, &error);
+    finish_request(&error, request);
     return false;
 }
 
@@ -124,7 +127,7 @@ static void continue_septum_delete(struct septum_request *request, const struct 
     const struct myco_septum_record *septum =
         myco_state_septum_named(request->core->state, request->name);
     if (result->status || request->delete_id) {
-        finish_request(request, result);
+        finish_request(result, request);
     } else if (check_deletable(request, septum)) {
         request->delete_id = septum->origin_id;
         submit_command(request);
@@ -161,7 +164,7 @@ static void on_command_applied(const struct myco_result *result, void *data)
             return;
         }
     }
-    finish_request(request, &outcome);
+    finish_request(&outcome, request);
 }
 
 int core_sharding_evaluate(struct myco_core *core, const char *name,
@@ -192,7 +195,7 @@ static bool write_sharded_create(
     struct myco_err err = {0};
     int rc = core_sharding_evaluate(request->core, request->name, &request->options, &table, &err);
     if (rc) {
-        finish_request(request, &(struct myco_result){.status = rc, .message = err.message});
+        core_fail_later(request->core, rc, err.message, finish_request, request);
     } else {
         myco_command_septum_create(body, request->name, &request->options);
         myco_command_append_sharding_table(body, policy_version, myco_buf_as_slice(&table));
@@ -237,7 +240,7 @@ void core_septa_close(struct myco_core *core)
 {
     struct myco_result closed = {.status = MYCO_ECLOSED, .message = "the node is closing"};
     MYCO_LIST_EACH_OF (struct septum_request, request, &core->client->septum_requests, link)
-        if (myco_timer_active(&request->timer)) finish_request(request, &closed);
+        if (myco_timer_active(&request->timer)) finish_request(&closed, request);
 }
 
 static struct septum_request *new_request(
@@ -257,28 +260,23 @@ void core_septum_open(struct myco_core *core, const char *name, const char *spec
 {
     MYCO_STARTS(cb, data);
     struct myco_err err = {0};
-    struct myco_result result = {.message = ""};
-    const struct myco_septum_record *septum =
-        spec ? NULL : myco_state_septum_named(core->state, name);
+    int rc = 0;
     struct septum_request *request = new_request(core, name, timeout_ms, cb, data);
     if (spec) {
         request->options_text = myco_strdup(spec);
         request->subjects = subjects ? myco_strdup(subjects) : NULL;
-        result.status = myco_septum_options_parse_unchecked(
+        rc = myco_septum_options_parse_unchecked(
             &request->options, subjects ? MYCO_STREAM_DEFAULTS : NULL, spec, &err);
-        if (!result.status && subjects && !request->options.stream)
-            result.status =
-                myco_err(&err, MYCO_EINVAL, "a stream cannot have the option stream=no");
-        if (result.status) result.message = err.message;
+        if (!rc && subjects && !request->options.stream)
+            rc = myco_err(&err, MYCO_EINVAL, "a stream cannot have the option stream=no");
     }
-    if (!result.status && strlen(name) > MYCO_STATE_NAME_MAX) {
-        result.status = myco_err(&err, spec ? MYCO_EINVAL : MYCO_ENOTFOUND,
+    if (!rc && strlen(name) > MYCO_STATE_NAME_MAX)
+        rc = myco_err(&err, spec ? MYCO_EINVAL : MYCO_ENOTFOUND,
             "a septum name must be 1 to 63 printable characters without spaces or '/'");
-        result.message = err.message;
-    }
-    if (septum) result.version = septum->origin_id;
-    if (septum || result.status)
-        finish_request(request, &result);
+    if (rc)
+        core_fail_later(core, rc, err.message, finish_request, request);
+    else if (!spec && myco_state_septum_named(core->state, name)) /* It needs no command. */
+        core_complete_later(core, &(struct myco_result){0}, on_command_applied, request);
     else
         submit_command(request);
 }

@@ -48,6 +48,42 @@ static void test_immediate_results(void)
     cluster_stop();
 }
 
+static bool is_opened_septum_gone;
+
+static void on_opened(const struct myco_result *result, void *data)
+{
+    is_opened_septum_gone =
+        !result->status && !myco_state_septum(core_of(0)->state, result->version);
+    on_reply(result, data);
+}
+
+static void open_known_septum(const struct myco_result *result, void *data)
+{
+    if (result->status) bail_out("cannot catch up: %s", result->message);
+    myco_core_septum_open(core_of(0), "rows", NULL, 0, on_opened, data);
+}
+
+/* A node marks only the handles that exist when a septum is deleted or renamed. So the ID that an
+ * open reports must still be current when its callback creates the handle. */
+static void test_deletion_during_open(const char *spec)
+{
+    struct myco_buf body = {0};
+    cluster_start(1, 1, NO_STORE);
+    create_septum("rows", "kind=durable hyphae=1");
+    struct myco_core *core = core_of(0);
+    if (spec)
+        myco_core_septum_open(core, "rows", spec, 0, on_opened, &reply);
+    else
+        myco_core_catch_up(core, 0, open_known_septum, &reply);
+    /* Both commands are applied in the same event-loop iteration. */
+    myco_command_septum_delete(&body, myco_state_septum_named(core->state, "rows")->origin_id);
+    myco_core_submit(core, MYCO_COMMAND_SEPTUM_DELETE, &body, 0, NULL, NULL);
+    await(&reply);
+    ok(!is_opened_septum_gone, "an open %s options never reports a deleted septum",
+        spec ? "with" : "without");
+    cluster_stop();
+}
+
 static void test_deferred_result(void)
 {
     char message[] = "the cause", value[] = "the value";
@@ -103,6 +139,8 @@ static void test_assertion(void)
 int main(void)
 {
     test_immediate_results();
+    test_deletion_during_open(NULL);
+    test_deletion_during_open("kind=durable hyphae=1");
     test_deferred_result();
     test_assertion();
     return plan_done();

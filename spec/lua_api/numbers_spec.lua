@@ -10,6 +10,7 @@ end
 
 -- The invalid values of each kind of number. Truncated to 32 bits, each of the large ones would be valid.
 local U32 <const>, U64 <const> = with_non_integers((1 << 32) + 1, -2), with_non_integers(-2)
+local LIMIT <const> = U64 -- Every large value is a valid upper limit.
 local I32 <const> = with_non_integers((1 << 32) + 1, -(1 << 32))
 local LONG_DURATION <const> = { -1, 0 / 0, math.huge, math.maxinteger }
 local DURATION <const> = { "60d", table.unpack(LONG_DURATION) }
@@ -55,9 +56,9 @@ describe("a number from Lua", function()
     between = { function(o) septum:sorted("z"):between(0, 1, o.limit) end, { limit = U64 } },
     alter = { function(o) node.mycel:alter("numbers", { ttl = "1h" }, o.if_version) end, { if_version = U64 } },
     loader = { function(o) close(septum:loader(print, o)) end, { ttl = LONG_DURATION, timeout = DURATION } },
-    write_behind = { function(o) close(septum:write_behind("w", print, o)) end, { size = U32, every = DURATION } },
+    write_behind = { function(o) close(septum:write_behind("w", print, o)) end, { size = LIMIT, every = DURATION } },
     subscribe = { function(o) close(node.cytoplasm:subscribe("s", print, o)) end, { waiting = { -1, 2.0 ^ 64 } } },
-    gather = { function(o) node.cytoplasm:gather("nobody", 1, o) end, { count = U32, timeout = DURATION } },
+    gather = { function(o) node.cytoplasm:gather("nobody", 1, o) end, { count = LIMIT, timeout = DURATION } },
     publish = { function(o) node.cytoplasm:publish("s", 1, o) end, { delay = LONG_DURATION, at = TIME } },
     ["stream:publish"] = { function(o) stream:publish("s", 1, o) end,
       { if_next = U64, if_subject_last = U64, ttl = LONG_DURATION, timeout = DURATION } },
@@ -66,10 +67,10 @@ describe("a number from Lua", function()
         { upto = o.upto })
     end, { after = U64, number = U64, upto = U64 } },
     read = { function(o) stream:read(o) end,
-      { partition = U32, count = U32, from = U64, at = TIME, since = LONG_DURATION, wait = DURATION } },
+      { partition = U32, count = LIMIT, from = U64, at = TIME, since = LONG_DURATION, wait = DURATION } },
     select = { function(o) stream:select(o) end, {
-      partition = U32, count = U32, keep = U64, latest_at = U64, first = { 1.5, math.huge }, last = { 1.5, math.huge },
-      wait = DURATION, timeout = DURATION,
+      partition = U32, count = LIMIT, keep = U64, latest_at = U64, first = { 1.5, math.huge },
+      last = { 1.5, math.huge }, wait = DURATION, timeout = DURATION,
     } },
     trim = { function(o) stream:trim(o.offset or 1, o.partition) end, { offset = U64, partition = U32 } },
     delete_message = { function(o) stream:delete_message(o.offset or 99, o.partition) end,
@@ -78,12 +79,13 @@ describe("a number from Lua", function()
       { offset = U64, partition = U32 } },
     ["stream:ack"] = { function(o) stream:ack("puller", 1, "nack", o) end, { partition = U32, after = DURATION } },
     consume = { function(o) close(stream:consume(nil, o)) end, {
-      ack = DURATION, backoff = DURATION, backoff_max = DURATION, idle = DURATION, retries = U32, in_flight = U32,
-      parallel = U32, pending = U32, latest_at = U64, from = U64, at = TIME, owner = NOT_INTEGERS,
+      ack = DURATION, backoff = DURATION, backoff_max = DURATION, idle = DURATION, retries = U32, in_flight = LIMIT,
+      parallel = with_non_integers(-1), pending = LIMIT, latest_at = U64, from = U64, at = TIME,
+      owner = NOT_INTEGERS,
     } },
     ack_steps = { function(o) close(stream:consume(nil, { ack_steps = { 1, o.ack_steps } })) end,
       { ack_steps = DURATION } },
-    fetch = { function(o) consumer:fetch(o.count, { wait = o.wait }) end, { count = U32, wait = DURATION } },
+    fetch = { function(o) consumer:fetch(o.count, { wait = o.wait }) end, { count = LIMIT, wait = DURATION } },
     push = { function(o) node.jobs:push("q", 1, o) end,
       { priority = I32, retries = U32, timeout = DURATION, backoff = DURATION, delay = LONG_DURATION, at = TIME } },
     ["tx:push"] = { function(o) assert(septum:transaction("k", function(tx)
@@ -117,10 +119,31 @@ describe("a number from Lua", function()
     assert.matches("numbers_spec.lua:%d+: ack must be from 0 to 4294967295 ms, but is 5184000000 ms", message)
   end)
 
-  it("can be math.maxinteger for a limit", function()
-    assert.is_true(#assert(stream:read { count = math.maxinteger }) > 0)
-    assert(stream:consume(nil, { retries = math.maxinteger, pending = math.maxinteger })):close()
-  end)
+  for _, limit in ipairs { -1, (1 << 32) + 1, 1e12, math.maxinteger } do
+    it(("means no limit if it is an upper limit of %s"):format(limit), function()
+      local fresh <const> = assert(node.cytoplasm:stream(("limit%d"):format(limit), { replicas = 1 }))
+      assert(fresh:publish_many { { "s", 1 }, { "s", 2 }, { "s", 3 } })
+      assert.equal(3, #assert(fresh:read { count = limit }))
+      assert.equal(3, #assert(fresh:select { count = limit }))
+      local puller <close> = assert(fresh:consume("puller", { pending = limit }))
+      assert.equal(3, #assert(puller:fetch(limit, { wait = 20 })))
+
+      local started_count = 0
+      local function wait_for_all()
+        helper.wait_until("three handlers", 20, function() return started_count == 3 end)
+      end
+      local options <const> = { in_flight = limit, parallel = math.max(limit, 3), retries = math.maxinteger }
+      local _ <close> = assert(fresh:consume("handlers", options, function()
+        started_count = started_count + 1
+        wait_for_all()
+      end))
+      wait_for_all()
+
+      assert(septum:sorted("ranks"):put_all { a = 1, b = 2 })
+      assert.same({ "a", "b" }, (septum:sorted("ranks"):between(1, 2, limit)))
+      assert(septum:write_behind("unlimited", function() end, { size = limit })):close()
+    end)
+  end
 
   it("takes effect if it is a duration with a fraction of a millisecond", function()
     local fresh <const> = assert(node.cytoplasm:stream("fractions", { replicas = 1 }))

@@ -40,8 +40,8 @@ uint64_t myco__optional_ttl(lua_State *L, int index)
 
 uint32_t myco__optional_limit(lua_State *L, int index, const char *name, uint32_t fallback)
 {
-    if (lua_tointeger(L, index) == LUA_MAXINTEGER) return UINT32_MAX;
-    return myco__opt_u32(L, index, name, fallback);
+    lua_Integer limit = myco__opt_integer(L, index, name, -1, INT64_MAX, fallback);
+    return limit == -1 || limit > UINT32_MAX ? UINT32_MAX : (uint32_t)limit;
 }
 
 int myco__push_start_status(lua_State *L, int status, struct myco__callback *callback)

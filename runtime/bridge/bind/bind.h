@@ -115,7 +115,7 @@ uint64_t myco__duration_field(
 #define MYCO_LUA_TIME_MS_MAX 1000000000000000 /* The limit for a job's or message's delay or time */
 /* Reads a TTL in milliseconds, which is 0 for nil, and MYCO_TTL_NEVER for -1. */
 uint64_t myco__optional_ttl(lua_State *L, int index);
-/* Like myco__opt_u32(), for an upper limit, where math.maxinteger means the largest one. */
+/* Like myco__opt_u32(), for an upper limit. Returns UINT32_MAX for -1, or if it does not fit. */
 uint32_t myco__optional_limit(lua_State *L, int index, const char *name, uint32_t fallback);
 /* Returns the Lua results of starting an asynchronous operation. Pushes true if `status` is 0, in
  * which case the callback will run. Otherwise releases the callback and pushes the error. */

@@ -143,7 +143,7 @@ static int open_writer(lua_State *L)
     const char *name = myco__check_text(L, 3);
     struct myco_write_behind_options options = {.size = sizeof options,
         .prefix = myco__check_slice(L, 4),
-        .count_max = myco__check_u32(L, 5, "size"),
+        .count_max = myco__optional_limit(L, 5, "size", 0),
         .wait_ms = myco__optional_ms(L, 6, "every")};
     if (myco__is_on_other_loop(L, node)) return myco__push_other_loop_error(L, "write_behind");
     struct myco__resource *resource =

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "base/byte_window.h"
+#include "base/numbers.h"
 #include "bridge/bind/bind.h"
 #include "mycorrizal_relay.h"
 
@@ -476,9 +477,12 @@ static unsigned duration_option(lua_State *L, int table, const char *name)
     return (unsigned)myco__duration_field(L, table, name, name, UINT32_MAX);
 }
 
-static unsigned window_option(lua_State *L, int table, const char *name)
+static uint32_t limit_option(lua_State *L, int table, const char *name)
 {
-    return (unsigned)myco__opt_integer_field(L, table, name, 0, ~MYCO_WINDOW_FLAGS_MASK, 0);
+    lua_getfield(L, table, name);
+    uint32_t limit = myco__optional_limit(L, -1, name, 0);
+    lua_pop(L, 1);
+    return limit;
 }
 
 /* Reads the list `ack_steps` into a userdata, which stays on the stack. */
@@ -514,13 +518,12 @@ static void check_consume_options(lua_State *L, int index, struct myco_consume_o
     options->ack_ms = duration_option(L, index, "ack");
     options->backoff_ms = duration_option(L, index, "backoff");
     options->backoff_ms_max = duration_option(L, index, "backoff_max");
-    options->in_flight = window_option(L, index, "in_flight");
-    unsigned parallel = window_option(L, index, "parallel");
+    options->in_flight = min_u32(limit_option(L, index, "in_flight"), ~MYCO_WINDOW_FLAGS_MASK);
+    uint64_t parallel = myco__u64_field(L, index, "parallel");
     if ((options->in_flight | parallel) <= MYCO_WINDOW_COUNT_MAX)
-        options->in_flight |= MYCO_WINDOW_LIMITS_BYTES | parallel << MYCO_WINDOW_COUNT_BITS;
-    lua_getfield(L, index, "pending");
-    options->pending = myco__optional_limit(L, -1, "pending", 0);
-    lua_pop(L, 1);
+        options->in_flight |= MYCO_WINDOW_LIMITS_BYTES | (unsigned)parallel
+                                                             << MYCO_WINDOW_COUNT_BITS;
+    options->pending = limit_option(L, index, "pending");
     options->idle_ms = duration_option(L, index, "idle");
     options->relayed = myco__boolean_field(L, index, "relayed");
     options->owner = (uint64_t)myco__opt_integer_field(L, index, "owner", INT64_MIN, INT64_MAX, 0);

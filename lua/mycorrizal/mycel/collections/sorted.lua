@@ -76,6 +76,7 @@ function Sorted:all(options) return self:range(1, -1, options) end
 ---@return number[]|string scores their scores, or the error message
 ---@return string? code
 function Sorted:between(low, high, limit, options)
+  if limit == -1 then limit = nil end -- As in Redis.
   local members, scores = {}, {}
   repeat
     local query <const> = { low = low, high = high, from = #members, max = limit and limit - #members or 0 }

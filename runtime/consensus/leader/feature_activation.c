@@ -11,15 +11,21 @@
 #define SAVE_INTERVAL_MS_MIN 5000
 #define SAVE_INTERVAL_MS_MAX (10 * 60 * 1000)
 
+static struct myco_features handshake_features(
+    const struct myco_controller *controller, const struct myco_member_record *record)
+{
+    const struct myco_controller_options *options = &controller->options;
+    if (!options->peer_features) return (struct myco_features){0};
+    return options->peer_features(record->id, record->generation, options->data);
+}
+
 /* Returns a member's features. Its handshake supplies those that the state could not record. */
 static struct myco_features member_features(
     const struct myco_controller *controller, const struct myco_member_record *record)
 {
     const struct myco_controller_options *options = &controller->options;
     if (record->id == options->self) return options->state->features_supported;
-    if (!options->peer_features) return record->features;
-    return myco_features_union(
-        record->features, options->peer_features(record->id, record->generation, options->data));
+    return myco_features_union(record->features, handshake_features(controller, record));
 }
 
 /* Returns whether every Raft server is a cluster member. No feature is activated until then: a
@@ -41,7 +47,8 @@ static bool is_older_member_running(const struct myco_controller *controller)
     for (size_t i = 0; i < controller->member_count; i++) {
         const struct myco_controller_member *member = &controller->members[i];
         if (member->is_present &&
-            myco_member_is_outdated(controller->options.state, member->record))
+            myco_running_member_is_outdated(controller->options.state, member->record,
+                handshake_features(controller, member->record)))
             return true;
     }
     return false;

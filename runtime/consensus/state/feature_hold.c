@@ -113,6 +113,14 @@ bool myco_member_is_outdated(
     return !myco_features_has_all(member->features, recordable);
 }
 
+bool myco_running_member_is_outdated(const struct myco_state *state,
+    const struct myco_member_record *member, struct myco_features handshake)
+{
+    if (myco_member_is_outdated(state, member)) return true;
+    return myco_features_count(handshake) &&
+           !myco_features_has_all(handshake, state->features_supported);
+}
+
 bool myco_member_is_awaited(const struct myco_state *state, const struct myco_member_record *member)
 {
     if (member->is_replaced || !myco_member_is_outdated(state, member)) return false;

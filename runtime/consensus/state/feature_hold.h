@@ -32,6 +32,9 @@ bool myco_state_explain_held(
 /* Returns whether the member is known to lack a feature of this node. */
 bool myco_member_is_outdated(
     const struct myco_state *state, const struct myco_member_record *member);
+/* Also considers the features of the member's handshake, which are empty without a connection. */
+bool myco_running_member_is_outdated(const struct myco_state *state,
+    const struct myco_member_record *member, struct myco_features handshake);
 /* Returns whether an outdated member that is not running may return, and has no replacement. */
 bool myco_member_is_awaited(
     const struct myco_state *state, const struct myco_member_record *member);

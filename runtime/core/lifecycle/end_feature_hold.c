@@ -26,7 +26,9 @@ bool core_member_blocks_features(
 {
     const struct myco_state *state = core->state;
     if (member->id == core->identity.id) return false;
-    if (is_running(core, member)) return myco_member_is_outdated(state, member);
+    if (is_running(core, member))
+        return myco_running_member_is_outdated(
+            state, member, core_peer_features(member->id, member->generation, (void *)core));
     return myco_member_is_awaited(state, member) &&
            myco_state_hold(state).elapsed_ms < MYCO_HOLD_ABSENCE_MS;
 }

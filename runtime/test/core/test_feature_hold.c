@@ -271,6 +271,28 @@ static void test_hold_after_earlier_hold(void)
     backup_kit_stop();
 }
 
+/* While the cluster holds for 0.3.0, its state cannot record the features that 0.4.0 lacks. */
+static void test_previous_release_during_earlier_hold(void)
+{
+    world.old_release = MYCO_RELEASE_0_3;
+    create_cluster(3, true, HOLD_MS);
+    world.old_release = MYCO_RELEASE_0_4;
+    restart(0, false);
+    restart(1, false);
+    run_for(10000); /* The restarted nodes become voters again, so that one of them leads next. */
+    restart(2, true);
+    run_for(HOLD_MS - 2 * LATE_MS);
+    stop(2);
+    ok(!is_active_after(HOLD_MS - LATE_MS), "the hold does not count while a node of 0.4.0 runs");
+    start(2, true);
+    struct reply reply = activate(false);
+    ok(reply.status == MYCO_EVERSION && strstr(reply.message, "n2 runs an older version"),
+        "an activation names that node");
+    restart(2, false);
+    ok(is_active_after(HOLD_MS + LATE_MS), "the hold ends after its upgrade");
+    backup_kit_stop();
+}
+
 static void test_further_upgrade_during_hold(void)
 {
     create_cluster(1, true, HOLD_MS);
@@ -425,5 +447,6 @@ int main(void)
     test_held_command();
     test_backups_of_other_releases();
     test_hold_after_earlier_hold();
+    test_previous_release_during_earlier_hold();
     return plan_done();
 }

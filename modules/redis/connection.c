@@ -56,7 +56,10 @@ static void on_closed(uv_handle_t *handle)
 {
     struct redis_connection *connection = handle->data;
     connection->state = REDIS_CLOSED;
-    if (!connection->in_flight) redis_connection_free(connection);
+    if (connection->in_flight)
+        redis_report_refusal(connection); /* The request's callback frees the connection. */
+    else
+        redis_connection_free(connection);
 }
 
 void redis_connection_close(struct redis_connection *connection)

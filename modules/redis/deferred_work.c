@@ -13,6 +13,7 @@ static void run_deferred(struct redis_connection *connection)
         redis_connection_close(connection);
         return;
     }
+    redis_report_refusal(connection);
     if (work_flags & REDIS_DEFER_SCAN) redis_key_scan_continue(connection);
     if (work_flags & REDIS_DEFER_RETRY) redis_block_resume(connection);
     redis_process_from_loop(connection); /* This also sends any pending output. */

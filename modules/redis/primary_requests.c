@@ -32,6 +32,22 @@ void redis_on_result(const struct myco_result *result, void *data)
     }
 }
 
+void redis_defer_refusal(struct redis_connection *connection, int status)
+{
+    connection->refusal = status;
+    redis_defer(connection, REDIS_DEFER_INPUT);
+}
+
+void redis_report_refusal(struct redis_connection *connection)
+{
+    int status = connection->refusal;
+    if (!status) return;
+    connection->refusal = 0;
+    struct myco_result result = {
+        .status = status, .message = connection->server->calls->strerror(status)};
+    redis_on_result(&result, connection);
+}
+
 static void send_request(struct redis_connection *connection, struct myco_septum *septum,
     struct myco_slice commands, unsigned flags)
 {
@@ -62,9 +78,7 @@ static void send_request(struct redis_connection *connection, struct myco_septum
     if (connection->batch_size) connection->batch_sent_ns = uv_hrtime();
     int rc = server->calls->run_redis(
         septum, commands, flags, server->options.primary_wait_ms, redis_on_result, connection);
-    if (rc == 0) return;
-    struct myco_result failure = {.status = rc, .message = server->calls->strerror(rc)};
-    redis_on_result(&failure, connection);
+    if (rc) redis_defer_refusal(connection, rc);
 }
 
 void redis_request_same_septum(

@@ -151,8 +151,10 @@ static void subscribe_client(struct redis_connection *connection, enum redis_top
         push_confirmation(connection, reply_types[kind].subscribe, &names[i],
             subscription_count(connection, kind));
     }
-    if (server->calls->flush(server->node, server->options.primary_wait_ms, on_flushed, connection))
-        on_flushed(NULL, connection);
+    connection->on_reply = on_flushed;
+    int flush_rc =
+        server->calls->flush(server->node, server->options.primary_wait_ms, on_flushed, connection);
+    if (flush_rc) redis_defer_refusal(connection, flush_rc);
 }
 
 static void unsubscribe_client(struct redis_connection *connection, enum redis_topic_kind kind,

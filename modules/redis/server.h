@@ -280,6 +280,7 @@ struct redis_connection {
     int awaited_database_index; /* The database that the client waits to have opened, or -1. */
     void (*retry)(struct redis_connection *connection); /* resends the current request */
     myco_result_cb on_reply;
+    int refusal;          /* the status of a refused request that `on_reply` has yet to get, or 0 */
     size_t batch_size;    /* bytes at the start of `in` that form the current batch */
     bool batch_may_write; /* A command of the batch may write. */
     bool skips_bundle;    /* The batch must not be merged with other clients' batches. */
@@ -405,7 +406,7 @@ void redis_run_locally(struct redis_connection *connection, enum redis_command c
 
 /* ── primary_requests.c ── */
 
-/* Sends commands to a database's primary. `on_reply` gets the connection as its data, possibly
+/* Sends commands to a database's primary. `on_reply` gets the connection as its data, never
  * before this returns. If the database must be opened first, calls `retry` once it is open, or
  * `on_reply` with the error. A missing database is ENOTFOUND unless `may_create` is set. */
 void redis_request(struct redis_connection *connection, unsigned database, bool may_create,
@@ -416,6 +417,11 @@ void redis_request_same_septum(
     struct redis_connection *connection, struct myco_slice commands, unsigned flags);
 /* Passes a result to the connection's `on_reply`, or calls `retry` if the database was swapped. */
 void redis_on_result(const struct myco_result *result, void *data);
+/* Passes the node's refusal of a request to `on_reply` on the next loop iteration, or when the
+ * connection has closed. The request stays in flight until then. */
+void redis_defer_refusal(struct redis_connection *connection, int status);
+/* Passes a deferred refusal to `on_reply`, if there is one. */
+void redis_report_refusal(struct redis_connection *connection);
 /* Must be called first in a request's callback. Returns false if the connection has closed. */
 bool redis_end_request(struct redis_connection *connection);
 /* Resumes processing after the reply to the current command has been appended to `out`. */

@@ -13,6 +13,14 @@ static inline struct myco_slice module_opt_slice(lua_State *L, int index)
     return bytes;
 }
 
+/* Returns a field of the first argument that limits a count. A limit above UINT_MAX, such as
+ * math.maxinteger, cannot be reached either, and becomes UINT_MAX. */
+static inline unsigned module_limit_option(lua_State *L, const char *name)
+{
+    uint64_t limit = myco__u64_field(L, 1, name);
+    return limit < UINT_MAX ? (unsigned)limit : UINT_MAX;
+}
+
 /* Returns a string field of the first argument, or NULL. It is valid until the table changes. */
 static inline const char *module_string_option(lua_State *L, const char *name)
 {

@@ -287,13 +287,13 @@ static int open_inbox(lua_State *L)
         .certificate = module_string_option(L, "certificate"),
         .key = module_string_option(L, "key"),
         .client_ca = module_string_option(L, "clients"),
-        .connections_max = myco__u32_field(L, 1, "connections"),
+        .connections_max = module_limit_option(L, "connections"),
         .head_size_max = myco_clamp_size(myco__u64_field(L, 1, "head")),
         .buffered_max = myco_clamp_size(myco__u64_field(L, 1, "held")),
         .timeout_ms = myco__u64_field(L, 1, "patience"),
         .idle_timeout_ms = myco__u64_field(L, 1, "idle"),
     };
-    unsigned requests_max = myco__u32_field(L, 1, "requests");
+    unsigned requests_max = module_limit_option(L, "requests");
     struct http_inbox **inbox = lua_newuserdatauv(L, sizeof *inbox, 0);
     *inbox = NULL;
     luaL_setmetatable(L, INBOX_METATABLE);

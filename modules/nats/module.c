@@ -125,7 +125,7 @@ static int open_server(lua_State *L)
         .certificate = module_string_option(L, "certificate"),
         .key = module_string_option(L, "key"),
         .clients = module_string_option(L, "authorities"),
-        .clients_max = myco_descriptors_raise_limit(myco__u32_field(L, 1, "clients")),
+        .clients_max = myco_descriptors_raise_limit(module_limit_option(L, "clients")),
         .write_timeout_ms = myco__u64_field(L, 1, "patience"),
         .rejection = "INFO {}\r\n-ERR 'maximum connections exceeded'\r\n",
         .greets_before_tls = true};
@@ -133,7 +133,7 @@ static int open_server(lua_State *L)
         .node = listener_pointer_option(L, "node"),
         .payload_max = myco_clamp_size(myco__u64_field(L, 1, "payload")),
         .unread_bytes_max = myco_clamp_size(myco__u64_field(L, 1, "unread")),
-        .subscriptions_max = myco__u32_field(L, 1, "subscriptions"),
+        .subscriptions_max = module_limit_option(L, "subscriptions"),
         .ping_interval_ms = myco__u64_field(L, 1, "ping"),
         .stall_timeout_ms = myco__u64_field(L, 1, "stall")};
     uv_loop_t *loop = listener_pointer_option(L, "loop");

@@ -18,7 +18,7 @@ local text <const> = require "mycorrizal.text"
 
 local DATABASES_MAX <const> = 64
 local VALUE_BYTES_MAX <const> = 8 * 1024 * 1024
-local TIMEOUT_MS_MAX <const> = 49 * 86400 * 1000 -- The core's timeouts have 32 bits.
+local TIMEOUT_MS_MAX <const> = 1000000000 -- About 11 days, the longest timeout of the core's Lua API.
 
 ---@class redis.server
 ---@field node myco.node
@@ -64,7 +64,7 @@ local function read_limits(options)
     if not duration_ms then return nil, ("option %s: %s"):format(name, message), code end
     listener_limits[name] = math.ceil(duration_ms)
   end
-  if listener_limits.timeout > TIMEOUT_MS_MAX then return nil, "option 'timeout' must be at most 49d", "EINVAL" end
+  listener_limits.timeout = math.min(listener_limits.timeout, TIMEOUT_MS_MAX)
   local unread_bytes_max <const>, message = core.size(options.unread)
   if not unread_bytes_max then return nil, "option unread: " .. message, "EINVAL" end
   if options.connections < 1 then return nil, "option 'connections' must be at least 1", "EINVAL" end

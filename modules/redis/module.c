@@ -65,7 +65,7 @@ static int open_server(lua_State *L)
         .certificate = module_string_option(L, "certificate"),
         .key = module_string_option(L, "key"),
         .client_ca = module_string_option(L, "clients"),
-        .connections_max = myco__u32_field(L, 1, "connections"),
+        .connections_max = module_limit_option(L, "connections"),
         .database_count = myco__u32_field(L, 1, "databases"),
         .is_cluster = listener_boolean_field(L, 1, "cluster"),
         .delays_batches = listener_boolean_field(L, 1, "gather"),

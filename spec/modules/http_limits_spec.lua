@@ -103,6 +103,11 @@ describe("the HTTP server", function()
       assert.same({ 200 }, statuses(open[500]:read()))
     end)
 
+    it("of connections and requests can be math.maxinteger", function()
+      serve { connections = math.maxinteger, requests = math.maxinteger }:route("GET", "/any", function() return {} end)
+      assert.equal(204, curl(url .. "/any").status)
+    end)
+
     it("of time does not wrap around at 32 bits", function()
       local long <const> = ("%dms"):format((1 << 32) + 1)
       serve():route("GET", "/slow", { patience = long }, function()

@@ -255,7 +255,6 @@ describe("options of the redis module", function()
       replica = { septum = "kind=durable replica=1" }, ["hyphae=1"] = { septum = "hyphae=4" },
       ["option timeout"] = { timeout = "soon" }, ["HOST:PORT"] = { listen = "6379" },
       ["option events"] = { events = "?" }, ["63 printable"] = { databases = ("d"):rep(64) },
-      ["option 'timeout' must be at most 49d"] = { timeout = "50d" },
     } do
       options[1] = "redis"
       local entries <const>, message = modules.resolve { options }

@@ -261,6 +261,28 @@ describe("a Redis listener", function()
     assert.matches(":3.*%-ERR a key must be.*:3", client:ask "exec")
   end)
 
+  it("keeps a script's other writes when it cannot store an edit", function()
+    local client <close> = connect()
+    local script <const> = [[
+      redis.call("sadd", "set", "a", "b")
+      local refusal = redis.pcall("smove", "set", "", "a")
+      redis.call("sadd", "set", "c")
+      return { refusal.err, redis.call("scard", "set") }]]
+    assert.matches("ERR a key must be.*:3", client:ask("eval", script, "0"))
+    assert.equal(":3", client:ask("scard", "set"))
+  end)
+
+  it("accepts a timeout that means practically no limit", function()
+    local client <close> = connect 'timeout = "365d"'
+    assert.equal("+OK", client:ask("set", "key", "value"))
+    assert.equal(":1", client:ask("move", "key", "1"))
+  end)
+
+  it("accepts a number of connections that means practically no limit", function()
+    local client <close> = connect "connections = math.maxinteger"
+    assert.equal("+PONG", client:ask "ping")
+  end)
+
   it("accepts a duration that is not a whole number of milliseconds", function()
     local client <close> = connect 'patience = "1.1s", timeout = "4.0005s"'
     assert.equal("+PONG", client:ask "ping")

@@ -7,8 +7,7 @@ local M <const> = {}
 M.OPTIONS = {
   path = { type = "string", address = true, required = true, doc = "path of the SQLite database file" },
   patience = {
-    type = "duration", default = "10s", max = 24 * 86400, -- SQLite takes milliseconds, in 31 bits.
-    doc = "maximum time to wait while another writer has locked the database",
+    type = "duration", default = "10s", doc = "maximum time to wait while another writer has locked the database",
   },
 }
 

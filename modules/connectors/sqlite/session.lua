@@ -62,6 +62,8 @@ local function await_result(self)
   return rows, detail
 end
 
+local BUSY_TIMEOUT_S_MAX <const> = 24 * 86400 -- SQLite takes milliseconds, in 31 bits.
+
 --- Opens a database file.
 ---@param path string
 ---@param timeout_s number How long to wait for the locks of other writers.
@@ -72,7 +74,8 @@ end
 function M.open(path, timeout_s, mode)
   local native_lib, message, code = native.load("sqlite")
   if not native_lib then return nil, message, code end
-  local database = native_lib.open(paths.for_system(path), timeout_s * 1000 // 1, mode or "write")
+  local timeout_ms <const> = math.min(timeout_s, BUSY_TIMEOUT_S_MAX) * 1000 // 1
+  local database = native_lib.open(paths.for_system(path), timeout_ms, mode or "write")
   local self = setmetatable({ database = database, poll = poll.open(database:event()), closed = false }, Session)
   local is_open
   local _ <close> = setmetatable({}, { __close = function() -- This also runs if the task is cancelled.

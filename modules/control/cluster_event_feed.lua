@@ -40,8 +40,11 @@ local function resume_position(last_event_id)
   if not last_event_id or last_event_id == "" then return 0, 0 end
   local time_ms, number, run_id = last_event_id:match "^(%d+)%-(%d+)%-(%x+)$"
   number = math.tointeger(tonumber(number or last_event_id))
-  if not number then return nil, "Last-Event-ID (or `after`) is not a valid event ID: " .. last_event_id end
-  if run_id and run_id ~= NODE_RUN_ID then return 0, math.tointeger(tonumber(time_ms)) - RESUME_OVERLAP_MS end
+  time_ms = math.tointeger(tonumber(time_ms or 0))
+  if not number or not time_ms then
+    return nil, "Last-Event-ID (or `after`) is not a valid event ID: " .. last_event_id
+  end
+  if run_id and run_id ~= NODE_RUN_ID then return 0, time_ms - RESUME_OVERLAP_MS end
   return number + 1, 0
 end
 

@@ -99,12 +99,38 @@ static void append_string_arg(lua_State *L, struct myco_buf *args, int index)
     myco_buf_slice(args, text);
 }
 
-static lua_Integer integer_at(lua_State *L, int table, int index)
+struct partition_offset {
+    uint32_t partition;
+    int64_t offset;
+};
+
+/* Reads a partition and an offset from the list on top of the stack, starting at `index`. */
+static struct partition_offset read_position(lua_State *L, int index)
 {
-    lua_rawgeti(L, table, index);
-    lua_Integer number = lua_tointeger(L, -1);
+    lua_rawgeti(L, -1, index);
+    lua_rawgeti(L, -2, index + 1);
+    struct partition_offset position = {
+        .partition = (uint32_t)myco__check_integer(L, -2, "partition", 0, INT32_MAX),
+        .offset = myco__check_i64(L, -1, "offset")};
+    lua_pop(L, 2);
+    return position;
+}
+
+/* Raises an error for an invalid position, before the caller has a buffer that it would leak. */
+static void check_positions(lua_State *L, int list, int index)
+{
+    luaL_checktype(L, list, LUA_TTABLE);
+    for (lua_Integer i = 1; lua_rawgeti(L, list, i) == LUA_TTABLE; i++) {
+        read_position(L, index);
+        lua_pop(L, 1);
+    }
     lua_pop(L, 1);
-    return number;
+}
+
+static void append_position(struct myco_buf *args, struct partition_offset position)
+{
+    myco_buf_u32(args, position.partition);
+    myco_buf_u64(args, (uint64_t)position.offset);
 }
 
 static int submit_for_topic(lua_State *L, enum ka_request_type type)
@@ -144,12 +170,11 @@ static int start_consuming(lua_State *L) /* Lua: start(topic, { { partition, off
     struct ka_lua_client *self = ka_check_client(L);
     struct myco_buf args = {0};
     luaL_checkstring(L, 2);
-    luaL_checktype(L, 3, LUA_TTABLE);
+    check_positions(L, 3, 1);
     append_string_arg(L, &args, 2);
     myco_buf_u32(&args, (uint32_t)lua_rawlen(L, 3));
     for (lua_Integer i = 1; lua_rawgeti(L, 3, i) == LUA_TTABLE; i++) {
-        myco_buf_u32(&args, (uint32_t)integer_at(L, 4, 1));
-        myco_buf_u64(&args, (uint64_t)integer_at(L, 4, 2));
+        append_position(&args, read_position(L, 1));
         lua_pop(L, 1);
     }
     ka_submit(self->client, KA_START_CONSUMING, &args);
@@ -173,14 +198,14 @@ static int commit_offsets(lua_State *L)
 {
     struct ka_lua_client *self = ka_check_client(L);
     struct myco_buf args = {0};
-    luaL_checktype(L, 2, LUA_TTABLE);
+    check_positions(L, 2, 2);
     myco_buf_u32(&args, (uint32_t)lua_rawlen(L, 2));
     for (lua_Integer i = 1; lua_rawgeti(L, 2, i) == LUA_TTABLE; i++) {
         lua_rawgeti(L, 3, 1);
         append_string_arg(L, &args, 4);
-        myco_buf_u32(&args, (uint32_t)integer_at(L, 3, 2));
-        myco_buf_u64(&args, (uint64_t)integer_at(L, 3, 3));
-        lua_pop(L, 2);
+        lua_pop(L, 1);
+        append_position(&args, read_position(L, 2));
+        lua_pop(L, 1);
     }
     ka_submit(self->client, KA_COMMIT_OFFSETS, &args);
     return 0;

@@ -64,7 +64,8 @@ static tree visit(tree *pointer, int *, void *)
     tree node = *pointer;
     switch (TREE_CODE(node)) {
     case STATEMENT_LIST:
-        for (tree statement : tsi_range(node)) check_discarded(statement);
+        for (tree_stmt_iterator i = tsi_start(node); !tsi_end_p(i); tsi_next(&i))
+            check_discarded(tsi_stmt(i));
         break;
     case BIND_EXPR: check_discarded(BIND_EXPR_BODY(node)); break;
     case COMPOUND_EXPR: check_discarded(TREE_OPERAND(node, 0)); break;

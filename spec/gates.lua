@@ -8,7 +8,7 @@ local NATIVE <const> = "tidy types sanitizers"
 ---@type suite.gate[]
 return {
   -- The core
-  { paths = "runtime/", groups = "tidy types tsan " .. CLUSTER },
+  { paths = "runtime/", groups = "tidy tsan " .. CLUSTER },
   { paths = "lua/", groups = "types " .. CLUSTER .. " pulse" },
   { paths = "pulse/", groups = "tidy types pulse cluster" },
 
@@ -40,8 +40,8 @@ return {
   -- The manual
   {
     paths = [[docs/ mkdocs.yml README.md CONTRIBUTING.md LICENSE runtime/README.md lua/README.md modules/README.md
-      scripts/manual/ scripts/examples/]],
-    groups = "types manual",
+      scripts/examples/]],
+    groups = "manual",
   },
 
   -- The build, the packages and the ports
@@ -53,10 +53,11 @@ return {
 
   -- The tests and their tools
   { paths = "spec/seeds.txt scripts/sim-campaign scripts/models", groups = "simulator" },
-  { paths = "spec/consistency/ scripts/consistency", groups = "types consistency failover" },
-  { paths = "spec/interop/ scripts/interop", groups = "types redis-clients nats-clients kafka logs" },
+  { paths = "spec/consistency/ scripts/consistency", groups = "tidy consistency failover" },
+  { paths = "spec/interop/ scripts/interop", groups = "redis-clients nats-clients kafka logs" },
   { paths = "spec/released/ scripts/released scripts/mutants", groups = "connectors tools" },
-  { paths = "scripts/bench/ scripts/soak", groups = "tidy types cost endurance benchmarks workflow-benchmarks" },
+  { paths = "scripts/bench/ scripts/soak", groups = "tidy cost endurance benchmarks workflow-benchmarks" },
+  { paths = "scripts/manual/ scripts/suite/", groups = "types" },
   { paths = "scripts/check .clang-tidy .cppcheck .luarc.json", groups = "tidy types analysis" },
-  { paths = "scripts/ spec/ .ci/ .clang-format .gitignore .luacheckrc", groups = "types cluster" },
+  { paths = "scripts/ spec/ .ci/ .clang-format .gitignore .luacheckrc", groups = "cluster" },
 }

@@ -39,12 +39,12 @@ local groups <const> = {
       spec/modules/redis_spec.lua spec/modules/transforms_spec.lua]],
   },
   {
-    name = "tidy", minutes = 5, about = "The C sources under clang-tidy, which also finds implicit narrowing",
-    tests = "check:tidy",
+    name = "tidy", minutes = 5, about = "clang-tidy, which also finds implicit narrowing, and go vet",
+    tests = "check:tidy check:go",
   },
   {
-    name = "types", minutes = 2, about = "The types of the Lua sources, and go vet",
-    tests = "check:types check:go",
+    name = "types", minutes = 5, about = "The types of the Lua sources",
+    tests = "check:types",
   },
   {
     name = "analysis", minutes = 10, about = "The other slow static checks: cppcheck and musl",
@@ -354,7 +354,7 @@ local groups <const> = {
   },
   {
     name = "manual", minutes = 5, about = "The examples of the other pages of the manual",
-    reads = "docs/ README.md runtime/README.md lua/README.md modules/README.md",
+    reads = "docs/ README.md runtime/README.md lua/README.md modules/README.md spec/docs/",
     setup = "scripts/tools/kubernetes install", -- docs/kubernetes.md runs without a network.
     tests = "docs/*.md spec/docs/manual_tools_spec.lua",
   },

@@ -5,12 +5,12 @@
 return {
   {
     name = "install", minutes = 10, about = "Every installation method, in a disposable copy of the system",
-    reads = "docs/install.md spec/examples/",
+    reads = "docs/install.md docs/reference/ spec/examples/",
     tests = "install spec/deploy/static_spec.lua",
   },
   {
     name = "deploy", minutes = 10, about = "The archive on Debian 12 and 13, and the container image",
-    reads = "docs/archive.md docs/containers.md",
+    reads = "docs/archive.md docs/containers.md docs/reference/ spec/deploy/",
     tests = "spec/deploy/archive_spec.lua",
     commands = { { "scripts/interop deploy", tap = true, root = true } },
   },

@@ -14,8 +14,9 @@ local shell <const> = require "scripts.suite.shell"
 
 local M <const> = {}
 
---- The default location of the record of results.
-M.RECORD = "spec/results.txt"
+local DEFAULT_RECORD <const> = "spec/results.txt"
+--- The path of the record of results.
+M.RECORD = os.getenv "TEST_RECORD" or DEFAULT_RECORD
 
 ---@class suite.file
 ---@field path string
@@ -39,7 +40,7 @@ end
 ---@param path string
 ---@return boolean
 function M.is_input(list, group, path)
-  if path == M.RECORD then return false end
+  if path == DEFAULT_RECORD or path == M.RECORD then return false end
   for prefix in (group.reads or ""):gmatch "%S+" do
     if path:sub(1, #prefix) == prefix or prefix == "*" then return true end
   end

@@ -205,7 +205,9 @@ local function main(...)
   shell.lines((": >%s/times.txt >%s/skips.txt"):format(LOGS, LOGS))
   local is_complete
   if option == "--record" or option and not words[1] then
-    if os.getenv "TEST_PRESET" then error("results are recorded only for the usual builds: unset TEST_PRESET", 0) end
+    for _, name in ipairs { "TEST_PRESET", "SPEC_RELEASE", "SPEC_MYSQL_ENGINE" } do
+      if os.getenv(name) then error(("%s changes what a group tests, so unset it first"):format(name), 0) end
+    end
     local wanted <const> = groups_to_record(words)
     run_missing(wanted)
     is_complete = os.getenv "CI" == "true" or print_missing(wanted)

@@ -6,7 +6,7 @@ local inputs <const> = require "scripts.suite.inputs"
 
 local M <const> = {}
 
-local PATH <const> = os.getenv "TEST_RECORD" or inputs.RECORD
+local PATH <const> = inputs.RECORD
 local HEADER <const> = "# `scripts/test --all` writes this file: group, hash of its inputs, result, and minutes.\n"
 
 ---@alias suite.verdict "passed"|"failed"|"incomplete"

@@ -157,6 +157,11 @@ describe("a number from Lua", function()
     assert.is_true(#assert(stream:read { since = "36500d" }) > 0)
   end)
 
+  it("selects all messages if it is a position before 1970", function()
+    local positions <const> = require "mycorrizal.stream.positions"
+    assert.same({ 1 }, assert(positions.resolve(stream, { { partition = 0 } }, "36500d")))
+  end)
+
   it("does not overflow if it is a very long time limit of a task", function()
     local guarded <const> = task.start_guarded("100000000d", function()
       local stop_s <const> = os.clock() + 0.05

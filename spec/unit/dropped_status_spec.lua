@@ -22,6 +22,7 @@ describe("the debug build", function()
     shell.lines "[ -e build/debug/build.ninja ] || { . scripts/lib.sh && build debug build.ninja; }"
     local query <const> = [['.[] | select(.file | endswith("runtime/base/map.c")) | .command']]
     command = shell.lines(("jq -r %s build/debug/compile_commands.json"):format(query))[1]:gsub(" %-o .*", "")
+    assert(command:find "%-fplugin", "build/debug lacks the plug-in: run scripts/setup, and cmake --preset debug")
   end)
 
   teardown(function() helper.remove(folder) end)

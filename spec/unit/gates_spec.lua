@@ -60,7 +60,7 @@ describe("the gates", function()
   end)
 
   it("run no test of the core for a change to the manual", function()
-    assert.equal(" default types manual ", (simulate { "docs/c.md", "runtime/README.md" }))
+    assert.equal(" default manual ", (simulate { "docs/c.md", "runtime/README.md" }))
   end)
 
   it("are followed by the group of a changed test", function()

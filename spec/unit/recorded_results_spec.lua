@@ -18,11 +18,12 @@ describe("the inputs of the groups", function()
   it("include all source files, and never the record", function()
     assert.equal(#GROUPS, #invalidated_by "runtime/base/map.c")
     assert.equal(#GROUPS, #invalidated_by "spec/support/helper.lua")
-    assert.same({}, invalidated_by(inputs.RECORD))
+    assert.same({}, invalidated_by("spec/results.txt"))
   end)
 
   it("include a page only for the tests of the manual", function()
     assert.same({ "default-manual", "manual" }, invalidated_by "docs/jobs.md")
+    assert.is_true(inputs.is_input(GROUPS, groups.find(GROUPS, "manual"), "spec/docs/pages_spec.lua"))
   end)
 
   it("include a spec only for the groups that can run or check it", function()

@@ -186,6 +186,7 @@ local PASS_THROUGH_OPTIONS <const> = {
 }
 
 local function group_options(node, options)
+  ---@type table<string, any>
   local group_config = { filter = M.join_filters(options.filter), ack_steps = {} }
   if options.retries ~= math.maxinteger then group_config.retries = options.retries or nil end
   group_config.from, group_config.at = M.parse_start_position(node, options)

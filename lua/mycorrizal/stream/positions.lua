@@ -44,7 +44,7 @@ function M.resolve(stream, infos, position)
   if not time_ms then return nil, "the position must be start, end, an offset or a time: " .. time_error, "EINVAL" end
   for i, info in ipairs(infos) do
     local page <const>, message <const>, code <const> =
-      stream:read { partition = info.partition, at = time_ms / 1000, count = 1, bytes = true }
+      stream:read { partition = info.partition, at = math.max(time_ms, 1) / 1000, count = 1, bytes = true }
     if not page then return nil, message, code end
     ---@cast page { [integer]: myco.delivery, next: integer }
     offsets[i] = page[1] and page[1].offset or page.next

@@ -159,7 +159,7 @@ describe("a number from Lua", function()
 
   it("selects all messages if it is a position before 1970", function()
     local positions <const> = require "mycorrizal.stream.positions"
-    assert.same({ 1 }, assert(positions.resolve(stream, { { partition = 0 } }, "36500d")))
+    assert.same({ 1 }, assert(positions.resolve(stream, { { partition = 0 } }, "1960-01-01")))
   end)
 
   it("does not overflow if it is a very long time limit of a task", function()

@@ -83,11 +83,12 @@ describe("scripts/test --all", function()
 
   after_each(function() helper.remove(folder) end)
 
-  -- Returns the exit status and the groups that ran, and then the whole output.
+  -- Returns the exit status and the groups that ran, and then the whole output. If its input were a socket, each bash
+  -- would read ~/.bashrc.
   local function run(option, environment)
     local command <const> = 'cd "$0" && exec env -u CI -u TEST_PRESET -u TEST_RECORD -u LUA_PATH '
-      .. (environment or "") .. " lua5.4 scripts/suite/main.lua " .. option
-    local ended <const> = helper.run_program { "bash", "-c", command, folder }
+      .. (environment or "") .. " lua5.4 scripts/suite/main.lua </dev/null " .. option
+    local ended <const> = helper.run_program { "sh", "-c", command, folder }
     local summary = ended.status .. ":"
     for name in ended.out:gmatch "running the group (%S+)," do summary = summary .. " " .. name end
     return summary, ended.out

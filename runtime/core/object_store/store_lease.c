@@ -297,6 +297,8 @@ void core_store_lease_advance(struct myco_core *core)
         lease->has_expired = false;
     }
     if (lease->release_ms) advance_release(core);
+    /* A node that is elected while it closes would write a lease object that nobody deletes. */
+    if (core->leave_stage == LEAVE_CLOSE) return;
     if (lease->release_ms || core->failed || lease->request_count >= REQUESTS_MAX) return;
     if (core->state->cluster && myco_raft_log_can_grant_leases(core->log)) {
         uint64_t term = myco_raft_log_term(core->log);

@@ -3,14 +3,14 @@
 -- `scripts/test --list` prints the duration of each gate, and spec/unit/gates_spec.lua checks the limit.
 
 local CLUSTER <const> = "simulator sanitizers cluster consistency-short backup"
-local NATIVE <const> = "tidy types sanitizers"
+local NATIVE <const> = "narrowing tidy types sanitizers"
 
 ---@type suite.gate[]
 return {
   -- The core
-  { paths = "runtime/", groups = "tidy tsan " .. CLUSTER },
+  { paths = "runtime/", groups = "narrowing tsan " .. CLUSTER },
   { paths = "lua/", groups = "types " .. CLUSTER .. " pulse" },
-  { paths = "pulse/", groups = "tidy types pulse cluster" },
+  { paths = "pulse/", groups = "narrowing tidy types pulse cluster" },
 
   -- The modules. Each list has the comparison with the module's peer.
   { paths = "modules/redis/", groups = NATIVE .. " redis cost" },
@@ -28,9 +28,9 @@ return {
   },
   {
     paths = "modules/connectors/postgres modules/connectors/mysql modules/connectors/sql",
-    groups = "tidy types databases values replicas cut-over",
+    groups = "narrowing tidy types databases values replicas cut-over",
   },
-  { paths = "modules/connectors/kafka/", groups = "tidy types values kafka" },
+  { paths = "modules/connectors/kafka/", groups = "narrowing tidy types values kafka" },
   {
     paths = "modules/connectors/elasticsearch/ modules/connectors/loki/ modules/connectors/otlp/ modules/otel/",
     groups = "types workflows logs",
@@ -53,11 +53,11 @@ return {
 
   -- The tests and their tools
   { paths = "spec/seeds.txt scripts/sim-campaign scripts/models", groups = "simulator" },
-  { paths = "spec/consistency/ scripts/consistency", groups = "tidy consistency failover" },
+  { paths = "spec/consistency/ scripts/consistency", groups = "narrowing tidy consistency failover" },
   { paths = "spec/interop/ scripts/interop", groups = "redis-clients nats-clients kafka logs" },
   { paths = "spec/released/ scripts/released scripts/mutants", groups = "connectors tools" },
-  { paths = "scripts/bench/ scripts/soak", groups = "tidy cost endurance benchmarks workflow-benchmarks" },
+  { paths = "scripts/bench/ scripts/soak", groups = "narrowing tidy cost endurance benchmarks workflow-benchmarks" },
   { paths = "scripts/manual/ scripts/suite/", groups = "types" },
-  { paths = "scripts/check .clang-tidy .cppcheck .luarc.json", groups = "tidy types analysis" },
+  { paths = "scripts/check .clang-tidy .cppcheck .luarc.json", groups = "narrowing tidy types analysis" },
   { paths = "scripts/ spec/ .ci/ .clang-format .gitignore .luacheckrc", groups = "cluster" },
 }

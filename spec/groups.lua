@@ -39,8 +39,12 @@ local groups <const> = {
       spec/modules/redis_spec.lua spec/modules/transforms_spec.lua]],
   },
   {
-    name = "tidy", minutes = 5, about = "clang-tidy, which also finds implicit narrowing, and go vet",
-    tests = "check:tidy check:go",
+    name = "narrowing", minutes = 2, about = "Implicit narrowing of 64-bit values in C, and go vet",
+    tests = "check:narrowing check:go",
+  },
+  {
+    name = "tidy", minutes = 5, about = "The C sources under clang-tidy",
+    tests = "check:tidy",
   },
   {
     name = "types", minutes = 5, about = "The types of the Lua sources",

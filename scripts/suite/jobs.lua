@@ -11,7 +11,7 @@ M.SECTIONS = {
 }
 
 local CHECKS <const> =
-  { "tidy", "cppcheck", "types", "go", "musl", "page", "shell", "format", "lua", "requires", "house" }
+  { "tidy", "narrowing", "cppcheck", "types", "go", "musl", "page", "shell", "format", "lua", "requires", "house" }
 -- The C tests that use more than one thread.
 local THREADED <const> = {
   "table_threads", "write_buffer", "net_calls", "api_reads", "api_direct", "api_threads", "api_events", "api_duties",

@@ -210,14 +210,14 @@ static bool check_read_manifest(struct chain_task *task, uint64_t sequence)
     return false;
 }
 
+static void on_chain_sealed(struct chain_task *task);
+
 static void on_manifest_before_seal(struct chain_task *task)
 {
     if (!check_read_manifest(task, task->seal_sequence - 1)) return;
-    if (task->found.is_seal) {
-        myco__chain_fail(task, MYCO_ECORRUPT,
-            "the backup is corrupt: the end marker %s exists, but the manifests before it are "
-            "missing",
-            task->key);
+    if (task->found.is_seal) { /* A writer in salvage mode could not read it, and added another. */
+        task->seal_sequence--;
+        on_chain_sealed(task);
         return;
     }
     save_as_newest_manifest(task);

@@ -22,6 +22,7 @@ struct store_checker {
     size_t key_count;
     /* The key hashes of the manifests that have a successor. */
     struct myco_map manifests_with_successor;
+    uint64_t sealed_epoch;  /* The epoch of the last seal that has been checked, or 0. */
     bool has_seen_manifest; /* An older manifest has been checked. */
     bool is_checkpoint;     /* The last manifest read is a full one, not an incremental one. */
     bool tolerates_damage, is_damaged; /* Whether damage is allowed, and whether any was found. */
@@ -116,24 +117,24 @@ static void check_shard(struct store_checker *walk, const struct myco_manifest *
 }
 
 /* Checks a manifest's place in the backup history. A seal (a marker that stops a former leader's
- * writes) must be the last of its epoch, and any other manifest names its predecessor. */
+ * writes) can be followed in its epoch only by other seals, and any other manifest names its
+ * predecessor. */
 static void check_chain_position(
     struct store_checker *walk, const struct myco_manifest *manifest, size_t index)
 {
     const char *key = walk->keys[index];
-    uint64_t epoch = 0, sequence = 0, next_epoch = 0, next_sequence = 0;
+    uint64_t epoch = 0, sequence = 0;
     if (!myco_manifest_key_parse(key, &epoch, &sequence) || manifest->epoch != epoch ||
         manifest->sequence != sequence) {
         sim_fail(walk->world, "%s says that it is %llx/%llx", key,
             (unsigned long long)manifest->epoch, (unsigned long long)manifest->sequence);
         return;
     }
-    if (index + 1 < walk->key_count) /* A malformed key is reported when the walk reaches it. */
-        (void)myco_manifest_key_parse(walk->keys[index + 1], &next_epoch, &next_sequence);
     if (sequence == 0 && (!manifest->is_seal || manifest->sealed_by != epoch))
         sim_fail(walk->world, "%s is not a claim", key);
-    if (sequence > 0 && manifest->is_seal && next_epoch == epoch)
-        sim_fail(walk->world, "%s is a seal, and %s follows it", key, walk->keys[index + 1]);
+    if (!manifest->is_seal && epoch == walk->sealed_epoch)
+        sim_fail(walk->world, "%s follows a seal of its epoch", key);
+    if (sequence > 0 && manifest->is_seal) walk->sealed_epoch = epoch;
     if (sequence > 0 && manifest->is_seal && manifest->sealed_by <= epoch)
         sim_fail(walk->world, "%s is sealed by an older epoch", key);
     if (manifest->is_seal || !manifest->previous_key || !*manifest->previous_key) return;

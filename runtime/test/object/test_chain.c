@@ -308,6 +308,31 @@ static void test_corrupt(void)
     empty_store();
 }
 
+/* A writer that cannot read a seal assumes that it is a manifest, and puts a seal after it. */
+static void test_two_seals(void)
+{
+    struct result result = {0};
+    struct myco_object_store *store = open_store();
+    struct myco_chain *chain = myco_chain_new(store), *salvaging = myco_chain_new(store);
+    const char *seal = "m/0000000000000001/0000000000000002";
+    take_over(chain, 1, &result);
+    write_text(chain, "a");
+    take_over(salvaging, 2, &result);
+    myco_sim_disk_flip_bit(world.disk, seal, 30, 3);
+    myco_chain_skip_unreadable_manifests(salvaging);
+    is_int(take_over(salvaging, 2, &result), 0, "a writer can skip an unreadable seal");
+    ok(exists("m/0000000000000001/0000000000000003"), "it then writes a second one");
+    myco_sim_disk_flip_bit(world.disk, seal, 30, 3);
+    ok(take_over(chain, 3, &result) == 0 && says(&result, "a"),
+        "once the first is readable again, a takeover finds the manifest before both (%s)",
+        result.message);
+    reset(&result);
+    myco_chain_free(chain);
+    myco_chain_free(salvaging);
+    store->ops->close(store);
+    empty_store();
+}
+
 static void test_misuse(void)
 {
     struct result result = {0}, other = {0};
@@ -587,6 +612,7 @@ int main(void)
     test_prune();
     test_prune_backlog();
     test_corrupt();
+    test_two_seals();
     test_misuse();
     test_claim();
     test_claim_repair();

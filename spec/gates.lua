@@ -52,7 +52,7 @@ return {
   { paths = "scripts/ports spec/ports/ cmake/toolchains/ cmake/windows/", groups = "windows arm64" },
 
   -- The tests and their tools
-  { paths = "spec/seeds.txt scripts/sim-campaign scripts/models", groups = "simulator" },
+  { paths = "spec/seeds.txt scripts/sim-campaign scripts/models", groups = "simulator simulator-slow" },
   { paths = "spec/consistency/ scripts/consistency", groups = "narrowing tidy consistency failover" },
   { paths = "spec/interop/ scripts/interop", groups = "redis-clients nats-clients kafka logs" },
   { paths = "spec/released/ scripts/released scripts/mutants", groups = "connectors tools" },

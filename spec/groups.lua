@@ -55,14 +55,21 @@ local groups <const> = {
     tests = "check:cppcheck check:musl",
   },
   {
-    name = "simulator", minutes = 8, about = "The simulator's other fixed seeds, short campaigns, and the Spin model",
+    name = "simulator", minutes = 4, about = "600 swarm runs, and the fixed seeds of swarm runs and of diskless mode",
+    reads = "",
+    tests = "sim:--swarm* sim:--diskless*",
+    commands = {
+      -- Pairs of the rare features need thousands of seeds. spec/seeds.txt has runs with them.
+      { "scripts/sim-campaign -n 600 -s 70000 -- --swarm --without lasting-faults,topology,lost-voter,lost-objects",
+        background = true },
+    },
+  },
+  {
+    name = "simulator-slow", minutes = 14, about = "The other fixed seeds, one seed of each shape, and the Spin model",
     reads = "",
     tests = "sim:*",
     commands = {
       { "scripts/sim-campaign -n 1 -s 1", background = true },
-      -- Pairs of the rare features need thousands of seeds. spec/seeds.txt has runs with them.
-      { "scripts/sim-campaign -n 600 -s 70000 -- --swarm --without lasting-faults,topology,lost-voter,lost-objects",
-        background = true },
       { "scripts/models", tap = true, background = true },
     },
   },

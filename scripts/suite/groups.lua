@@ -38,23 +38,23 @@ function M.find(groups, name)
   error(("there is no group '%s'; scripts/test --list lists them"):format(name), 0)
 end
 
---- Returns the group of a job. An exact name takes precedence over a pattern, and a job that no group lists belongs to
---- the first group. Raises an error if two groups list the job.
+--- Returns the group of a job. An exact name takes precedence over a pattern, and a longer pattern over a shorter one.
+--- A job that no group lists belongs to the first group. Raises an error if two groups list the job in the same way.
 ---@param groups suite.group[]
 ---@param name string
 ---@return suite.group
 function M.owner(groups, name)
-  local owners <const> = {}
+  local owner, owner_rank = groups[1], 0
   for _, group in ipairs(groups) do
     for glob in (group.tests or ""):gmatch "%S+" do
-      local kind <const> = glob == name and "exact" or glob:find "%*" and name:find(to_pattern(glob)) and "matched"
-      if kind and owners[kind] then
-        error(("spec/groups.lua lists %s twice, in %s and in %s"):format(name, owners[kind].name, group.name), 0)
+      local rank <const> = glob == name and math.huge or glob:find "%*" and name:find(to_pattern(glob)) and #glob
+      if rank == owner_rank then
+        error(("spec/groups.lua lists %s twice, in %s and in %s"):format(name, owner.name, group.name), 0)
       end
-      if kind then owners[kind] = group end
+      if rank and rank > owner_rank then owner, owner_rank = group, rank end
     end
   end
-  return owners.exact or owners.matched or groups[1]
+  return owner
 end
 
 --- Sets the field `group` of each job that has none. Raises an error if a group lists a job that does not exist.

@@ -106,6 +106,11 @@ describe("long groups", function()
     assert.equal("default long default", assign(list))
   end)
 
+  it("let a longer pattern override a shorter one", function()
+    local list <const> = { { name = "default" }, { name = "long", tests = "c/*" }, { name = "short", tests = "c/b*" } }
+    assert.equal("long short default", assign(list))
+  end)
+
   it("reject a test that is in two groups, or that does not exist", function()
     local twice <const> = { { name = "x", tests = "go" }, { name = "y", tests = "go" } }
     assert.error_matches(function() assign(twice) end, "go twice")

@@ -84,7 +84,10 @@ local groups <const> = {
       asan:c/node_disk asan:c/route asan:c/timing asan:c/node_full_one asan:c/segment_deletion asan:c/idle_septa
       asan:c/long_runs asan:c/hypha_large asan:c/sim_world asan:c/caching asan:c/new_septum asan:c/cluster_id
       asan:c/swim_faults asan:c/chain_history asan:c/log_sim asan:c/idle_sleep asan:c/backup_moves asan:sim_object
-      asan:c/store_requests asan:c/state_limits]],
+      asan:c/store_requests asan:c/state_limits asan:fuzz/requests asan:fuzz/handshake asan:fuzz/policy asan:c/group
+      asan:c/hypha_feed asan:c/segments asan:c/persistence_policy asan:c/stream_subjects asan:c/subjects
+      asan:c/large_septa asan:c/unsealed_copy asan:c/chain_faults asan:c/elected_in_stall asan:c/operation_memory
+      asan:c/last_upload asan:c/last_copy asan:c/lua_state]],
   },
   {
     name = "tsan", minutes = 3, about = "The multithreaded C tests under ThreadSanitizer",

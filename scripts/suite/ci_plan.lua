@@ -70,7 +70,7 @@ function M.needed(list, gates, changed)
   return needed, first_gate_size or 0
 end
 
---- Runs the default tier, the whole first gate, and the other needed groups for which there is time.
+--- Runs the default tier, the whole first gate, and then the other needed groups until one does not fit.
 ---@param list suite.group[]
 ---@param gates suite.gate[]
 ---@param changed string[] The paths that the submission changes.
@@ -81,8 +81,11 @@ function M.run(list, gates, changed, host)
   -- If the default tier was slower than usual, the long groups will be too.
   local slowness <const> = math.max(1, (host.elapsed_minutes() - started) / list[1].minutes)
   local needed <const>, first_gate_size <const> = M.needed(list, gates, changed)
+  local has_time = true
   for i, group in ipairs(needed) do
-    if i <= first_gate_size or host.elapsed_minutes() + slowness * group.minutes <= M.BUDGET_MINUTES then
+    local fits <const> = host.elapsed_minutes() + slowness * group.minutes <= M.BUDGET_MINUTES
+    has_time = has_time and (i <= first_gate_size or fits)
+    if has_time then
       host.run(group.name)
     else
       host.omit(group.name)

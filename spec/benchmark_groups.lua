@@ -3,31 +3,35 @@
 ---@type suite.group[]
 return {
   {
-    name = "cost", minutes = 4, about = "Instructions per call, record and Redis command, and memory under load",
+    name = "cost", minutes = 1, about = "Instructions per call, record and Redis command, and memory under load",
     tests = "cost:* spec/end_to_end/steady_spec.lua",
   },
   {
-    name = "sizes", minutes = 6, about = "The cost of every public operation on a small node and on a large one",
+    name = "sizes", minutes = 6, is_estimated = true,
+    about = "The cost of every public operation on a small node and on a large one",
     reads = "docs/limits.md docs/reference/lua-api.md docs/reference/lua-module-api.md",
     commands = { { "scripts/bench/cost", tap = true } },
   },
   {
-    name = "many", minutes = 8, about = "The cost and the memory of 1,000 septa and streams, also with an object store",
+    name = "many", minutes = 8, is_estimated = true,
+    about = "The cost and the memory of 1,000 septa and streams, also with an object store",
     reads = "",
     commands = { { "scripts/bench/cost creation", tap = true }, { "scripts/bench/cost memory", tap = true } },
   },
   {
-    name = "million-jobs", minutes = 2, about = "One queue with a million jobs, through a restart",
+    name = "million-jobs", minutes = 2, is_estimated = true, about = "One queue with a million jobs, through a restart",
     reads = "",
     commands = { { "scripts/bench/million-jobs", tap = true } },
   },
   {
-    name = "leftovers", minutes = 5, about = "The memory that remains after each kind of object is deleted",
+    name = "leftovers", minutes = 5, is_estimated = true,
+    about = "The memory that remains after each kind of object is deleted",
     reads = "",
     commands = { { "scripts/bench/cost leftovers", tap = true } },
   },
   {
-    name = "endurance", minutes = 3, about = "The benchmarks that judge correctness: kills, restarts and starvation",
+    name = "endurance", minutes = 3, is_estimated = true,
+    about = "The benchmarks that judge correctness: kills, restarts and starvation",
     reads = "",
     commands = {
       { "scripts/bench/backup-cost 2 4 70 10", tap = true },
@@ -42,7 +46,8 @@ return {
   },
   -- These two only show that the other benchmarks still run, so only the gate of scripts/bench/ has them.
   {
-    name = "benchmarks", minutes = 7, is_gate_only = true, about = "A short form of each other benchmark of the core",
+    name = "benchmarks", minutes = 7, is_estimated = true, is_gate_only = true,
+    about = "A short form of each other benchmark of the core",
     setup = "scripts/setup --bench",
     commands = {
       { "scripts/bench/embedded --scale 1 --rounds 1 --time 50", report = "\n3 +scan " },
@@ -79,7 +84,7 @@ return {
     },
   },
   {
-    name = "workflow-benchmarks", minutes = 6, is_gate_only = true,
+    name = "workflow-benchmarks", minutes = 6, is_estimated = true, is_gate_only = true,
     about = "A short form of each other benchmark of workflows",
     setup = "scripts/setup --bench",
     commands = {

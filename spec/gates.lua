@@ -15,12 +15,12 @@ return {
   -- The modules. Each list has the comparison with the module's peer.
   { paths = "modules/redis/", groups = NATIVE .. " redis cost" },
   { paths = "modules/nats/", groups = NATIVE .. " nats" },
-  { paths = "modules/listener/", groups = NATIVE .. " redis nats control" },
+  { paths = "modules/listener/", groups = NATIVE .. " redis nats" },
   { paths = "modules/control/ modules/http/ modules/jose/ modules/metrics/", groups = NATIVE .. " control leaks" },
   { paths = "modules/s3/ modules/s3-libs3/ modules/curl/", groups = NATIVE .. " backup backup-slow connectors" },
   {
     paths = "modules/workflow/ modules/transforms/ modules/daemon/",
-    groups = NATIVE .. " workflows connectors values replicas",
+    groups = NATIVE .. " workflows values replicas",
   },
   {
     paths = "modules/connectors/ modules/parquet/ modules/unpack/ modules/xml/",

@@ -8,7 +8,7 @@ local DIRECTORY <const> = debug.getinfo(1, "S").source:match "^@(.-)[^/]*$"
 ---@type suite.group[]
 local groups <const> = {
   {
-    name = "default", minutes = 18, about = "What scripts/test runs without arguments, after scripts/setup",
+    name = "default", minutes = 18, about = "What scripts/test runs without arguments, if the compiler cache is filled",
     tests = [[
       sim:--seed,7,--nodes,3,--seconds,20,--all-faults,--twice
       sim:--seed,22,--nodes,5,--seconds,20,--all-faults sim:--seed,5005,--nodes,3,--seconds,20,--disk-faults
@@ -39,11 +39,11 @@ local groups <const> = {
       spec/modules/redis_spec.lua spec/modules/transforms_spec.lua]],
   },
   {
-    name = "narrowing", minutes = 2, about = "Implicit narrowing of 64-bit values in C, and go vet",
+    name = "narrowing", minutes = 2.5, about = "Implicit narrowing of 64-bit values in C, and go vet",
     tests = "check:narrowing check:go",
   },
   {
-    name = "tidy", minutes = 5, about = "The C sources under clang-tidy",
+    name = "tidy", minutes = 5, is_estimated = true, about = "The C sources under clang-tidy",
     tests = "check:tidy",
   },
   {
@@ -51,7 +51,7 @@ local groups <const> = {
     tests = "check:types",
   },
   {
-    name = "analysis", minutes = 10, about = "The other slow static checks: cppcheck and musl",
+    name = "analysis", minutes = 10, is_estimated = true, about = "The other slow static checks: cppcheck and musl",
     tests = "check:cppcheck check:musl",
   },
   {
@@ -65,7 +65,8 @@ local groups <const> = {
     },
   },
   {
-    name = "simulator-slow", minutes = 14, about = "The other fixed seeds, one seed of each shape, and the Spin model",
+    name = "simulator-slow", minutes = 14, is_estimated = true,
+    about = "The other fixed seeds, one seed of each shape, and the Spin model",
     reads = "",
     tests = "sim:*",
     commands = {
@@ -74,11 +75,12 @@ local groups <const> = {
     },
   },
   {
-    name = "sanitizers", minutes = 10, about = "Most C tests and fuzzers under AddressSanitizer and UBSan",
+    name = "sanitizers", minutes = 13.5, about = "Most C tests and fuzzers under AddressSanitizer and UBSan",
     tests = "asan:*",
   },
   {
-    name = "sanitizers-slow", minutes = 7, about = "The slowest C tests under AddressSanitizer and UBSan",
+    name = "sanitizers-slow", minutes = 12, is_estimated = true,
+    about = "The slowest C tests under AddressSanitizer and UBSan",
     tests = [[
       asan:c/backup_cost asan:c/pace asan:c/hypha_random asan:c/container_forms asan:c/backup_repair
       asan:c/node_disk asan:c/route asan:c/timing asan:c/node_full_one asan:c/segment_deletion asan:c/idle_septa
@@ -90,48 +92,54 @@ local groups <const> = {
       asan:c/last_upload asan:c/last_copy asan:c/lua_state]],
   },
   {
-    name = "tsan", minutes = 3, about = "The multithreaded C tests under ThreadSanitizer",
+    name = "tsan", minutes = 4, about = "The multithreaded C tests under ThreadSanitizer",
     tests = "tsan:*",
   },
   {
-    name = "sweeps", minutes = 8, about = "Fails each allocation and system call of one node in turn",
+    name = "sweeps", minutes = 8, is_estimated = true,
+    about = "Fails each allocation and system call of one node in turn",
     tests = "c/sweep_memory c/sweep_calls",
   },
   {
-    name = "sweeps-cluster-1", minutes = 7, about = "Fails each further allocation of three nodes in turn",
+    name = "sweeps-cluster-1", minutes = 7, is_estimated = true,
+    about = "Fails each further allocation of three nodes in turn",
     tests = "c/sweep_memory_cluster",
   },
   {
-    name = "sweeps-cluster-2", minutes = 10, about = "Fails each further system call of three nodes in turn",
+    name = "sweeps-cluster-2", minutes = 10, is_estimated = true,
+    about = "Fails each further system call of three nodes in turn",
     tests = "c/sweep_calls_cluster",
   },
   {
-    name = "coverage", minutes = 45, about = "Runs the core's tests with counters, and fails if coverage has fallen",
+    name = "coverage", minutes = 45, is_estimated = true,
+    about = "Runs the core's tests with counters, and fails if coverage has fallen",
     includes = "core sweeps cluster pulse backup backup-slow", -- As spec/coverage/tests.txt lists them.
     commands = { { "scripts/coverage --check" } },
   },
   {
-    name = "core", minutes = 3, about = "The slow C tests and Lua unit tests",
+    name = "core", minutes = 3, is_estimated = true, about = "The slow C tests and Lua unit tests",
     tests = [[
       c/node_full_one c/container_forms c/node_disk c/backup_cost c/hypha_random c/api_open c/subjects c/pace
       c/route c/store_requests fuzz/handshake fuzz/requests spec/unit/format_detection_spec.lua
       spec/unit/policy_sizes_spec.lua spec/unit/workflow_history_spec.lua]],
   },
   {
-    name = "hosts", minutes = 2, about = "Hosts with ThreadSanitizer or their own libraries, and random deployments",
+    name = "hosts", minutes = 2, is_estimated = true,
+    about = "Hosts with ThreadSanitizer or their own libraries, and random deployments",
     tests = [[
       c/host_tsan c/host_conflicts spec/modules/script_model_spec.lua spec/modules/lua_limits_spec.lua
       spec/modules/script_failures_spec.lua]],
   },
   {
-    name = "core-only", minutes = 8, about = "A build with MYCO_CORE_ONLY, in a copy of the tree that has no modules",
+    name = "core-only", minutes = 8, is_estimated = true,
+    about = "A build with MYCO_CORE_ONLY, in a copy of the tree that has no modules",
     commands = {
       { "scripts/core-only", tap = true },
       { "scripts/bench/core-build", report = "\nnative_code_bytes: %d+\n" },
     },
   },
   {
-    name = "cluster", minutes = 3,
+    name = "cluster", minutes = 5,
     about = "Membership, elections, security and upgrades, with real processes and broken networks",
     setup = "scripts/previous-release",
     tests = [[
@@ -144,22 +152,25 @@ local groups <const> = {
       spec/end_to_end/broken_link_spec.lua spec/end_to_end/cpu_quota_spec.lua]],
   },
   {
-    name = "consistency-short", minutes = 3, about = "Each scenario of the group consistency, with 10 s of faults",
+    name = "consistency-short", minutes = 2.5, about = "Each scenario of the group consistency, with 10 s of faults",
     reads = "",
     commands = { { "scripts/consistency -seconds 10 planned crashes network mixed", tap = true } },
   },
   {
-    name = "consistency", minutes = 8, about = "The guarantees, checked with real processes, crashes and partitions",
+    name = "consistency", minutes = 8, is_estimated = true,
+    about = "The guarantees, checked with real processes, crashes and partitions",
     reads = "", includes = "consistency-short",
     commands = { { "scripts/consistency planned crashes network mixed", tap = true } },
   },
   {
-    name = "failover", minutes = 4, about = "Increments on three embedded nodes through 100 kills of a primary",
+    name = "failover", minutes = 4, is_estimated = true,
+    about = "Increments on three embedded nodes through 100 kills of a primary",
     reads = "",
     commands = { { "scripts/consistency failover", tap = true } },
   },
   {
-    name = "pulse", minutes = 4, about = "The command-line client, and the faults that pulse doctor must find",
+    name = "pulse", minutes = 4, is_estimated = true,
+    about = "The command-line client, and the faults that pulse doctor must find",
     tests = [[
       spec/doctor/backup_spec.lua spec/doctor/keys_spec.lua spec/doctor/leave_spec.lua spec/doctor/links_spec.lua
       spec/doctor/manifests_spec.lua spec/doctor/nodes_spec.lua spec/doctor/restart_spec.lua
@@ -168,7 +179,7 @@ local groups <const> = {
       spec/pulse/load_spec.lua]],
   },
   {
-    name = "backup", minutes = 3, about = "Backups, restores, recovery, and the rollback to the previous release",
+    name = "backup", minutes = 2, about = "Backups, restores, recovery, and the rollback to the previous release",
     setup = "scripts/previous-release",
     tests = [[
       spec/end_to_end/backup_damage_spec.lua spec/end_to_end/backup_history_spec.lua
@@ -176,11 +187,13 @@ local groups <const> = {
       spec/end_to_end/store_rollback_spec.lua spec/pulse/restore_spec.lua spec/end_to_end/rollback_spec.lua]],
   },
   {
-    name = "backup-slow", minutes = 6, about = "Backups on a real S3 server, and the diskless mode under faults",
+    name = "backup-slow", minutes = 6, is_estimated = true,
+    about = "Backups on a real S3 server, and the diskless mode under faults",
     tests = "spec/end_to_end/s3_spec.lua spec/end_to_end/diskless_chaos_spec.lua",
   },
   {
-    name = "older-release", minutes = 5, about = "The upgrade from release 0.3.0, and the rollback to it",
+    name = "older-release", minutes = 5, is_estimated = true,
+    about = "The upgrade from release 0.3.0, and the rollback to it",
     setup = "scripts/previous-release 0.3.0",
     reads = "spec/end_to_end/upgrade_spec.lua spec/end_to_end/rollback_spec.lua",
     commands = {
@@ -189,7 +202,8 @@ local groups <const> = {
     },
   },
   {
-    name = "redis", minutes = 4, about = "The Redis module, compared with Valkey; import and export",
+    name = "redis", minutes = 4, is_estimated = true,
+    about = "The Redis module, compared with Valkey; import and export",
     reads = "docs/redis.md",
     tests = [[
       spec/end_to_end/redis_spec.lua spec/end_to_end/redis_cluster_topology_spec.lua
@@ -202,41 +216,44 @@ local groups <const> = {
       spec/pulse/import_spec.lua spec/pulse/rdb_spec.lua spec/pulse/redis_transfer_spec.lua]],
   },
   {
-    name = "redis-clients", minutes = 7, about = "redis-py, go-redis and redis_exporter through node failures",
+    name = "redis-clients", minutes = 7, is_estimated = true,
+    about = "redis-py, go-redis and redis_exporter through node failures",
     reads = "",
     commands = { { "scripts/interop redis --exclude-tags=jobs,java,frameworks", tap = true } },
   },
   {
-    name = "redis-jobs", minutes = 6, about = "Celery, Sidekiq and BullMQ through node failures",
+    name = "redis-jobs", minutes = 6, is_estimated = true, about = "Celery, Sidekiq and BullMQ through node failures",
     reads = "",
     commands = { { "scripts/interop redis --tags=jobs", tap = true } },
   },
   {
-    name = "redis-java", minutes = 6, about = "Jedis and Lettuce through node failures",
+    name = "redis-java", minutes = 6, is_estimated = true, about = "Jedis and Lettuce through node failures",
     reads = "",
     commands = { { "scripts/interop redis --tags=java", tap = true } },
   },
   {
-    name = "redis-frameworks", minutes = 6, about = "Socket.IO and Redisson through node failures",
+    name = "redis-frameworks", minutes = 6, is_estimated = true, about = "Socket.IO and Redisson through node failures",
     reads = "",
     commands = { { "scripts/interop redis --tags=frameworks", tap = true } },
   },
   {
-    name = "redis-random-1", minutes = 7, about = "Random Redis commands, compared with Valkey: seeds 1 to 250",
+    name = "redis-random-1", minutes = 7, is_estimated = true,
+    about = "Random Redis commands, compared with Valkey: seeds 1 to 250",
     reads = "docs/redis.md spec/end_to_end/redis_differential_spec.lua",
     commands = {
       { "REDIS_DIFFERENTIAL_SEEDS=1-250 scripts/spec spec/end_to_end/redis_differential_spec.lua", tap = true },
     },
   },
   {
-    name = "redis-random-2", minutes = 7, about = "Random Redis commands, compared with Valkey: seeds 251 to 500",
+    name = "redis-random-2", minutes = 7, is_estimated = true,
+    about = "Random Redis commands, compared with Valkey: seeds 251 to 500",
     reads = "docs/redis.md spec/end_to_end/redis_differential_spec.lua",
     commands = {
       { "REDIS_DIFFERENTIAL_SEEDS=251-500 scripts/spec spec/end_to_end/redis_differential_spec.lua", tap = true },
     },
   },
   {
-    name = "nats", minutes = 6, about = "The NATS module, compared with nats-server",
+    name = "nats", minutes = 6, is_estimated = true, about = "The NATS module, compared with nats-server",
     setup = "scripts/tools/nats-server install",
     tests = [[
       spec/end_to_end/jetstream_spec.lua spec/end_to_end/jetstream_batches_spec.lua
@@ -247,12 +264,14 @@ local groups <const> = {
       spec/modules/nats_spec.lua spec/modules/nats_monitoring_spec.lua]],
   },
   {
-    name = "nats-clients", minutes = 8, about = "Three NATS clients through node failures, and the nats tool",
+    name = "nats-clients", minutes = 8, is_estimated = true,
+    about = "Three NATS clients through node failures, and the nats tool",
     reads = "",
     commands = { { "scripts/interop nats", tap = true } },
   },
   {
-    name = "workflows", minutes = 5, about = "Workflows, daemons and every connector through kills",
+    name = "workflows", minutes = 5, is_estimated = true,
+    about = "Workflows, daemons and every connector through kills",
     setup = "scripts/tools/victorialogs install",
     tests = [[
       spec/end_to_end/daemon_health_spec.lua spec/end_to_end/daemon_move_spec.lua
@@ -265,7 +284,8 @@ local groups <const> = {
       spec/end_to_end/workflow_backfill_spec.lua]],
   },
   {
-    name = "connectors", minutes = 3, about = "The connectors for files, Parquet, HTTP, TCP, syslog, Redis and S3",
+    name = "connectors", minutes = 3, is_estimated = true,
+    about = "The connectors for files, Parquet, HTTP, TCP, syslog, Redis and S3",
     setup = "scripts/tools/botocore install",
     tests = [[
       spec/connectors/damaged_inputs_spec.lua
@@ -280,7 +300,7 @@ local groups <const> = {
       spec/connectors/unreadable_paths_spec.lua]],
   },
   {
-    name = "databases", minutes = 8, about = "The PostgreSQL and MySQL connectors",
+    name = "databases", minutes = 8, is_estimated = true, about = "The PostgreSQL and MySQL connectors",
     reads = "docs/table-copies.md docs/connectors/mysql.md docs/connectors/postgres.md",
     tests = [[
       spec/connectors/changes_spec.lua spec/connectors/mysql_spec.lua spec/connectors/mysql_changes_spec.lua
@@ -300,58 +320,67 @@ local groups <const> = {
       spec/modules/workflow_verify_spec.lua spec/modules/workflow_verify_types_spec.lua]],
   },
   {
-    name = "postgres-relay", minutes = 1, about = "The example that pushes jobs from a PostgreSQL table, through kills",
+    name = "postgres-relay", minutes = 1, is_estimated = true,
+    about = "The example that pushes jobs from a PostgreSQL table, through kills",
     tests = "spec/end_to_end/postgres_relay_spec.lua",
   },
   {
-    name = "table-errors", minutes = 7, about = "Paused tables and large values, between all databases",
+    name = "table-errors", minutes = 7, is_estimated = true,
+    about = "Paused tables and large values, between all databases",
     tests = "spec/connectors/table_errors_spec.lua",
   },
   {
-    name = "replicas", minutes = 4, about = "Replicas behind random steps, compared with the same query on the source",
+    name = "replicas", minutes = 4, is_estimated = true,
+    about = "Replicas behind random steps, compared with the same query on the source",
     tests = "spec/connectors/transformed_replica_spec.lua spec/connectors/change_steps_spec.lua "
       .. "spec/connectors/sql_comparisons_spec.lua spec/connectors/sqlite_replica_spec.lua",
   },
   {
-    name = "values", minutes = 2, about = "Every type through every source, destination and kind of step",
+    name = "values", minutes = 2, is_estimated = true,
+    about = "Every type through every source, destination and kind of step",
     tests = "spec/end_to_end/workflow_value_matrix_spec.lua",
   },
   {
-    name = "cut-over", minutes = 8, about = "workflow finish between all databases, and the move of a Django site",
+    name = "cut-over", minutes = 8, is_estimated = true,
+    about = "workflow finish between all databases, and the move of a Django site",
     setup = "scripts/tools/django install",
     tests = [[spec/connectors/finish_spec.lua spec/connectors/finish_django_spec.lua
       spec/connectors/finish_migrations_spec.lua spec/connectors/finish_application_spec.lua
       spec/connectors/casts_spec.lua]],
   },
   {
-    name = "mysql-matrix", minutes = 9, about = "The specs of MySQL's changes with both engines",
+    name = "mysql-matrix", minutes = 9, is_estimated = true, about = "The specs of MySQL's changes with both engines",
     commands = { { "scripts/interop databases mysql", tap = true } },
   },
   {
-    name = "mysql-random", minutes = 10, about = "Random changes with both MySQL engines, and more seeds",
+    name = "mysql-random", minutes = 10, is_estimated = true,
+    about = "Random changes with both MySQL engines, and more seeds",
     commands = {
       { "SPEC_MYSQL_ENGINE=mariadb scripts/interop databases mysql-random", tap = true },
       { "SPEC_MYSQL_ENGINE=mysql scripts/interop databases mysql-random", tap = true },
     },
   },
   {
-    name = "database-matrix", minutes = 10, about = "The long specs of verification, PostgreSQL and Parquet",
+    name = "database-matrix", minutes = 10, is_estimated = true,
+    about = "The long specs of verification, PostgreSQL and Parquet",
     commands = { { "scripts/interop databases others", tap = true } },
   },
   {
-    name = "kafka", minutes = 9, about = "The Kafka connector with Debezium, Kafka Connect and a crash of the broker",
+    name = "kafka", minutes = 9, is_estimated = true,
+    about = "The Kafka connector with Debezium, Kafka Connect and a crash of the broker",
     tests = "spec/connectors/kafka_debezium_spec.lua spec/connectors/kafka_gaps_spec.lua",
     commands = { { "scripts/interop kafka", tap = true } },
   },
   {
-    name = "logs", minutes = 5,
+    name = "logs", minutes = 5, is_estimated = true,
     about = "The log destinations against VictoriaLogs, OpenSearch and the OpenTelemetry collector",
     setup = "scripts/tools/victorialogs install",
     tests = "spec/connectors/log_receivers_spec.lua",
     commands = { { "scripts/interop logs", tap = true } },
   },
   {
-    name = "control", minutes = 5, about = "The HTTP API, its OpenAPI document, single sign-on, and the web page",
+    name = "control", minutes = 5, is_estimated = true,
+    about = "The HTTP API, its OpenAPI document, single sign-on, and the web page",
     tests = [[
       spec/control/enrolment_spec.lua spec/control/forward_spec.lua spec/control/id_token_spec.lua
       spec/control/lists_spec.lua spec/control/openapi_spec.lua spec/control/protocol_permissions_spec.lua
@@ -363,23 +392,26 @@ local groups <const> = {
       spec/control/handles_spec.lua spec/control/last_administrator_spec.lua spec/control/paused_node_spec.lua]],
   },
   {
-    name = "leaks", minutes = 3, about = "Random operations of restricted users on every interface",
+    name = "leaks", minutes = 3, is_estimated = true,
+    about = "Random operations of restricted users on every interface",
     tests = "spec/control/leaks_spec.lua",
   },
   {
-    name = "manual", minutes = 5, about = "The examples of the other pages of the manual",
+    name = "manual", minutes = 5, is_estimated = true, about = "The examples of the other pages of the manual",
     reads = "docs/ README.md runtime/README.md lua/README.md modules/README.md spec/docs/",
     setup = "scripts/tools/kubernetes install", -- docs/kubernetes.md runs without a network.
     tests = "docs/*.md spec/docs/manual_tools_spec.lua",
   },
   {
-    name = "kubernetes", minutes = 10, about = "The Helm chart through updates, scaling and failures",
+    name = "kubernetes", minutes = 10, is_estimated = true,
+    about = "The Helm chart through updates, scaling and failures",
     setup = "scripts/tools/kubernetes install",
     tests = "spec/end_to_end/kubernetes_spec.lua",
     commands = { { "scripts/interop kubernetes", tap = true } },
   },
   {
-    name = "tools", minutes = 8, about = "A short form of the mutation tests and of the release procedure",
+    name = "tools", minutes = 8, is_estimated = true,
+    about = "A short form of the mutation tests and of the release procedure",
     commands = {
       { "scripts/mutants --named --again base/addr.c" },
       { "scripts/released --trial" },

@@ -5,7 +5,7 @@ local M <const> = {}
 ---@class suite.group
 ---@field name string
 ---@field minutes number? The duration on two cores of a new machine that has run only the default tier. It includes
---- the group's own setup and builds. The first group has the duration of the whole default tier.
+--- the group's own setup and builds. The first group has that of the default tier, with a compiler cache.
 ---@field is_estimated boolean? Whether `minutes` has not been measured in that way.
 ---@field about string
 ---@field is_default boolean? Whether the group is a part of the default tier.

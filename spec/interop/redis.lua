@@ -23,7 +23,7 @@ local function jobs(run) run:check_jobs(0) end
 local function popped_jobs(run) run:check_jobs(2) end
 
 local ALL <const>, UNSHARDED <const> = { "sentinel", "balancer", "cluster" }, { "sentinel", "balancer" }
--- The tags divide the clients among the groups of spec/groups.lua.
+-- The tags divide the clients among the groups of spec/module_groups.lua.
 local CLIENTS <const> = {
   { "Celery #jobs", UNSHARDED, python "celery_jobs.py", popped_jobs },
   { "Sidekiq #jobs", UNSHARDED, { SOURCES .. "unpacked", "ruby", SOURCES .. "sidekiq_jobs.rb" }, popped_jobs },

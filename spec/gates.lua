@@ -17,7 +17,7 @@ return {
   { paths = "modules/nats/", groups = NATIVE .. " nats" },
   { paths = "modules/listener/", groups = NATIVE .. " redis nats" },
   { paths = "modules/control/ modules/http/ modules/jose/ modules/metrics/", groups = NATIVE .. " control leaks" },
-  { paths = "modules/s3/ modules/s3-libs3/ modules/curl/", groups = NATIVE .. " backup backup-slow connectors" },
+  { paths = "modules/s3/ modules/s3-libs3/ modules/curl/", groups = NATIVE .. " backup-slow connectors" },
   {
     paths = "modules/workflow/ modules/transforms/ modules/daemon/",
     groups = NATIVE .. " workflows values replicas",

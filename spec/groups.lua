@@ -43,7 +43,7 @@ local groups <const> = {
     tests = "check:narrowing check:go",
   },
   {
-    name = "tidy", minutes = 5, is_estimated = true, about = "The C sources under clang-tidy",
+    name = "tidy", minutes = 5.5, about = "The C sources under clang-tidy",
     tests = "check:tidy",
   },
   {

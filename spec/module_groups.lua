@@ -3,7 +3,7 @@
 ---@type suite.group[]
 return {
   {
-    name = "redis", minutes = 4, is_estimated = true,
+    name = "redis", minutes = 2.5,
     about = "The Redis module, compared with Valkey; import and export",
     reads = "docs/redis.md",
     tests = [[
@@ -54,7 +54,7 @@ return {
     },
   },
   {
-    name = "nats", minutes = 6, is_estimated = true, about = "The NATS module, compared with nats-server",
+    name = "nats", minutes = 2, about = "The NATS module, compared with nats-server",
     setup = "scripts/tools/nats-server install",
     tests = [[
       spec/end_to_end/jetstream_spec.lua spec/end_to_end/jetstream_batches_spec.lua
@@ -85,7 +85,7 @@ return {
       spec/end_to_end/workflow_backfill_spec.lua]],
   },
   {
-    name = "connectors", minutes = 3, is_estimated = true,
+    name = "connectors", minutes = 3,
     about = "The connectors for files, Parquet, HTTP, TCP, syslog, Redis and S3",
     setup = "scripts/tools/botocore install",
     tests = [[
@@ -137,7 +137,7 @@ return {
       .. "spec/connectors/sql_comparisons_spec.lua spec/connectors/sqlite_replica_spec.lua",
   },
   {
-    name = "values", minutes = 2, is_estimated = true,
+    name = "values", minutes = 1.5,
     about = "Every type through every source, destination and kind of step",
     tests = "spec/end_to_end/workflow_value_matrix_spec.lua",
   },

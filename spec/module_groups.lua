@@ -180,7 +180,7 @@ return {
     commands = { { "scripts/interop logs", tap = true } },
   },
   {
-    name = "control", minutes = 5, is_estimated = true,
+    name = "control", minutes = 6.5,
     about = "The HTTP API, its OpenAPI document, single sign-on, and the web page",
     tests = [[
       spec/control/enrolment_spec.lua spec/control/forward_spec.lua spec/control/id_token_spec.lua

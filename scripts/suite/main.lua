@@ -183,15 +183,14 @@ end
 ---@param names string[]
 ---@return suite.group[]
 local function groups_to_record(names)
-  local wanted <const>, is_wanted <const>, first <const>, last <const> = {}, {}, {}, {}
+  local is_wanted <const>, first <const>, last <const> = {}, {}, {}
   for _, name in ipairs(names) do is_wanted[groups.find(GROUPS, name)] = true end
   for _, group in ipairs(GROUPS) do
     if is_wanted[group] or not names[1] and not group.is_gate_only then
       table.insert((group.is_default or group.includes) and first or last, group)
     end
   end
-  table.move(first, 1, #first, 1, wanted)
-  return table.move(last, 1, #last, #wanted + 1, wanted)
+  return table.move(last, 1, #last, #first + 1, first)
 end
 
 local function main(...)

@@ -104,6 +104,7 @@ static void on_message(uint64_t peer, uint8_t type, struct myco_slice payload, v
     case MYCO_MESSAGE_COPIES: core_accept_loss_receive(core, peer, payload); return;
     case MYCO_MESSAGE_COMPARE: core_compare_receive(core, peer, payload); return;
     case MYCO_MESSAGE_SEGMENT: core_segment_fetch_receive(core, peer, payload); return;
+    case MYCO_MESSAGE_GROUP_TAKEOVER: core_takeover_receive(core, peer, payload); return;
     case MYCO_MESSAGE_SHARD_LOAD: core_load_report_receive(core, peer, payload); return;
     case MYCO_MESSAGE_TRACE: core_trace_receive(core, peer, payload); return;
     case MYCO_MESSAGE_STORE: core_store_proof_receive(core, peer, payload); return;

@@ -1,10 +1,11 @@
 /* The simulator's stream workload. Each node has a publisher with one message in flight, and a
  * member of each of two consumer groups. Members ack most messages, and reject or ignore the rest.
+ * The members of the ordered group take their time over some messages.
  *
  * The checks: An acknowledged publish is stored once, with or without an ID, and keeps its offset.
  * A later publish gets a higher offset. The message at an offset never changes. Each group receives
  * every message at least once, but never after acking it. One group receives each key's messages in
- * order. After the faults, the groups ack all messages. If there is an object store, most messages
+ * order, and one at a time, also across a change of the primary. After the faults, the groups ack all messages. If there is an object store, most messages
  * have been offloaded by then, and are read back from it. */
 #include <stdio.h>
 #include <string.h>
@@ -21,6 +22,10 @@
 #define TIMEOUT_MS      3000
 #define GROUP_COUNT     2
 #define KEYS            7
+#define ACK_TIMEOUT_MS  1500
+#define HANDLING_MS_MAX 900
+/* For this long after a primary gave up on a node's report, its messages may be repeated. */
+#define EXCUSED_MS      4000
 #define PAYLOAD_SIZE    120  /* A message number, plus padding to use up memory. */
 #define LARGE_DATA_SIZE 2000 /* Large enough that even a short run moves data to the store. */
 
@@ -33,8 +38,17 @@ struct message {
     bool was_delivered[GROUP_COUNT];
 };
 
+/* A message of the ordered group that a member has received, and will acknowledge later. */
+struct handling {
+    struct myco_position position; /* The offset is 0 if there is none. */
+    uint32_t attempt;
+    uint64_t started_ms, duration_ms;
+};
+
 struct client {
     struct sim_node *node;
+    struct handling handlings[KEYS];
+    uint64_t excused_until_ms;
     struct member {
         struct client *client;
         unsigned group;
@@ -193,6 +207,74 @@ static void check_key_order(struct sim_streams *streams, uint64_t number, uint64
     if (offset > *highest_offset) *highest_offset = offset;
 }
 
+static uint64_t now_ms(const struct sim_streams *streams)
+{
+    return myco_sim_now_ms(streams->world->sim);
+}
+
+/* Returns the client's message with this key, if the group must still regard it as in progress. */
+static const struct handling *find_handling(
+    const struct sim_streams *streams, const struct client *client, uint64_t key)
+{
+    const struct handling *handling = &client->handlings[key];
+    bool is_protected = client->node && now_ms(streams) >= client->excused_until_ms &&
+                        now_ms(streams) < handling->started_ms + HANDLING_MS_MAX;
+    return handling->position.offset && is_protected ? handling : NULL;
+}
+
+/* A redelivery after a failure has a higher attempt number, so an equal one has no cause. */
+static void check_not_in_progress(struct sim_streams *streams, const struct client *receiver,
+    uint64_t number, const struct myco_stream_record *record)
+{
+    if (now_ms(streams) < receiver->excused_until_ms) return;
+    for (unsigned i = 0; i < SIM_NODES_MAX; i++) {
+        const struct handling *other = find_handling(streams, &streams->clients[i], number % KEYS);
+        if (other && other->position.offset == record->position.offset &&
+            other->attempt == record->attempt)
+            sim_fail(streams->world, "message %llu was delivered again while n%u was handling it",
+                (unsigned long long)number, i + 1);
+    }
+}
+
+static void check_no_successor_in_progress(
+    struct sim_streams *streams, uint64_t number, uint64_t offset)
+{
+    for (unsigned i = 0; i < SIM_NODES_MAX && number; i++) {
+        const struct handling *other = find_handling(streams, &streams->clients[i], number % KEYS);
+        if (other && other->position.offset > offset)
+            sim_fail(streams->world,
+                "message %llu was repeated while n%u was handling a later one with its key",
+                (unsigned long long)number, i + 1);
+    }
+}
+
+/* The order is not guaranteed for a node that the primary could not ask, or that did not answer. */
+static void excuse_unreachable_nodes(
+    struct sim_streams *streams, struct sim_node *primary, bool all_answered)
+{
+    for (unsigned i = 0; i < SIM_NODES_MAX; i++) {
+        const struct sim_node *node = streams->clients[i].node;
+        if (!node || !node->core) continue;
+        bool can_report = node == primary
+                              ? myco_features_has(node->core->state->features_supported,
+                                    MYCO_FEATURE_GROUP_TAKEOVER)
+                              : core_peer_supports(primary->core, node->core->identity.id,
+                                    MYCO_FEATURE_GROUP_TAKEOVER);
+        if (!all_answered || !can_report)
+            streams->clients[i].excused_until_ms = now_ms(streams) + EXCUSED_MS;
+    }
+}
+
+static void finish_handlings(struct sim_streams *streams, struct client *client)
+{
+    for (struct handling *each = client->handlings; each < client->handlings + KEYS; each++) {
+        if (!each->position.offset || now_ms(streams) < each->started_ms + each->duration_ms)
+            continue;
+        core_consumer_ack(client->members[1].consumer, &each->position, CORE_ACK_DONE, 0, NULL);
+        each->position.offset = 0;
+    }
+}
+
 static void on_delivery(const struct myco_stream_record *record, void *data)
 {
     struct member *member = data;
@@ -202,7 +284,10 @@ static void on_delivery(const struct myco_stream_record *record, void *data)
         memcpy(&message_number, record->msg.data.data, sizeof message_number);
     record_and_check_message_position(streams, message_number, &record->position);
     if (streams->world->violation[0]) return;
-    if (member->group == 1) check_key_order(streams, message_number, record->position.offset);
+    if (member->group == 1) {
+        check_key_order(streams, message_number, record->position.offset);
+        check_not_in_progress(streams, member->client, message_number, record);
+    }
     streams->messages[message_number].was_delivered[member->group] = true;
     streams->delivery_count++;
     sim_mark_exercised(streams->world, SIM_GROUPS);
@@ -212,6 +297,9 @@ static void on_delivery(const struct myco_stream_record *record, void *data)
     if (ack_choice == 1) {
         streams->nack_count++;
         core_consumer_ack(member->consumer, &record->position, CORE_ACK_FAILED, 50, "dice");
+    } else if (ack_choice < 5 && member->group == 1 && !streams->loop.is_stopped) {
+        member->client->handlings[message_number % KEYS] = (struct handling){record->position,
+            record->attempt, now_ms(streams), sim_random_below(streams->world, HANDLING_MS_MAX)};
     } else {
         core_consumer_ack(member->consumer, &record->position, CORE_ACK_DONE, 0, NULL);
     }
@@ -220,7 +308,7 @@ static void on_delivery(const struct myco_stream_record *record, void *data)
 static void join_groups(struct sim_streams *streams, struct client *client)
 {
     for (unsigned i = 0; i < GROUP_COUNT; i++) {
-        struct myco_consume_options options = {.ack_ms = 1500,
+        struct myco_consume_options options = {.ack_ms = ACK_TIMEOUT_MS,
             .backoff_ms = 50,
             .backoff_ms_max = 400,
             .in_flight = 8,
@@ -239,6 +327,12 @@ void sim_streams_trace(
     if (!streams || !streams->stream.id || stream >> 32 != streams->stream.id) return;
     uint64_t key = position_key((uint32_t)stream, offset);
     unsigned i = group == myco_hash(group_names[1], strlen(group_names[1]));
+    if (strcmp(event, "resumed") == 0) excuse_unreachable_nodes(streams, node, offset != 0);
+    if (strcmp(event, "given") == 0 && i == 1) {
+        excuse_unreachable_nodes(streams, node, true);
+        check_no_successor_in_progress(
+            streams, myco_map_get_u64(&streams->message_by_position, key), offset);
+    }
     if (strcmp(event, "settled") == 0)
         myco_map_put(&streams->group_acks[i], key, streams);
     else if (strcmp(event, "given") == 0 && myco_map_get(&streams->group_acks[i], key))
@@ -265,6 +359,7 @@ static void run_stream_workload_step(void *data)
         if (!client->members[0].consumer &&
             myco_state_septum(node->core->state, streams->stream.id))
             join_groups(streams, client);
+        finish_handlings(streams, client);
         if (!client->is_publishing && !streams->loop.is_stopped) publish_message(streams, client);
     }
     myco_sim_schedule(world->sim, THINK_TIME_MS * MYCO_SIM_MS, run_stream_workload_step, streams);

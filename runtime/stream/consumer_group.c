@@ -147,6 +147,7 @@ static struct myco__slot *slot_of_link(struct myco_list *link)
 
 static void ready_queue_push(struct myco_group *group, struct myco__slot *slot)
 {
+    slot->ready_change_number = group->changes + 1; /* An ack in progress is not counted yet. */
     set_slot_state(group, slot, MYCO__SLOT_READY, 0);
 }
 
@@ -355,12 +356,22 @@ static bool deliver_slot(struct myco_group *group, struct myco__slot *slot, uint
     return true;
 }
 
+static bool must_await_commit(
+    const struct myco_group *group, const struct myco_partition_view *partition)
+{
+    return group->options.order_mode != MYCO_ORDER_NONE &&
+           partition->has_uncommitted_acks_of_others;
+}
+
 static bool deliver_ready(struct myco_group *group, const struct myco_partition_view *partition,
     uint64_t member, struct myco_group_delivery *delivery)
 {
     while (!myco_list_empty(&group->ready_slots)) {
         struct myco__slot *slot = slot_of_link(group->ready_slots.next);
         uint64_t key;
+        if (must_await_commit(group, partition) &&
+            slot->ready_change_number > group->committed_changes)
+            return false;
         enum myco_group_verdict verdict = partition->classify(slot->offset, &key, partition->data);
         if (verdict == MYCO_GROUP_UNKNOWN) return false;
         if (verdict == MYCO_GROUP_DELIVER) return deliver_slot(group, slot, member, delivery);
@@ -384,6 +395,13 @@ void myco_group_skip_through(struct myco_group *group, uint64_t last)
     if (last >= group->cursor && is_in_span_limit(group, last)) skip_messages_through(group, last);
 }
 
+/* An adopted delivery is in progress already, but has yet to join the queue of its key. */
+static bool needs_admission(const struct myco_group *group, const struct myco__slot *slot)
+{
+    return slot->status.state == MYCO__SLOT_NEW ||
+           (group->options.order_mode != MYCO_ORDER_NONE && slot->status.state != MYCO__SLOT_DEAD);
+}
+
 /* Moves the cursor past offsets that are acked, unwanted or in progress. True if it moved. */
 static bool advance_cursor(struct myco_group *group, const struct myco_partition_view *partition)
 {
@@ -403,7 +421,7 @@ static bool advance_cursor(struct myco_group *group, const struct myco_partition
     else if (wanted > offset)
         skip_messages_through(group,
             is_in_span_limit(group, wanted - 1) ? wanted - 1 : group->floor + MYCO_GROUP_SPAN_MAX);
-    else if (slot && slot->status.state != MYCO__SLOT_NEW)
+    else if (slot && !needs_admission(group, slot))
         group->cursor++;
     return group->cursor > offset;
 }
@@ -415,7 +433,7 @@ static bool admit_slot(struct myco_group *group, struct myco__slot *slot, uint64
     if (order_mode != MYCO_ORDER_NONE &&
         !key_queue_append(group, slot, order_mode == MYCO_ORDER_ALL ? 0 : key))
         set_slot_state(group, slot, MYCO__SLOT_HELD, 0);
-    else if (slot->status.due_ms > group->now_ms)
+    else if (slot->status.state == MYCO__SLOT_NEW && slot->status.due_ms > group->now_ms)
         set_slot_state(group, slot, MYCO__SLOT_WAITING, slot->status.due_ms);
     return slot->status.state == MYCO__SLOT_NEW;
 }
@@ -447,7 +465,10 @@ bool myco_group_take_message(struct myco_group *group, const struct myco_partiti
         }
         group->cursor++;
         struct myco__slot *slot = myco__group_get_slot(group, offset);
-        if (admit_slot(group, slot, key)) return deliver_slot(group, slot, member, delivery);
+        if (!admit_slot(group, slot, key)) continue;
+        if (!must_await_commit(group, partition))
+            return deliver_slot(group, slot, member, delivery);
+        ready_queue_push(group, slot);
     }
     return false;
 }
@@ -524,6 +545,18 @@ void myco_group_renew(struct myco_group *group, uint64_t member, uint64_t offset
 {
     struct myco__slot *slot = find_in_flight(group, member, offset);
     if (slot) await_ack(group, slot, slot->status.member, now_ms);
+}
+
+void myco_group_adopt_delivery(struct myco_group *group, uint64_t member, uint64_t offset,
+    uint32_t timeout_ms, uint64_t now_ms)
+{
+    if (myco__group_is_acked(group, offset) || !is_in_span_limit(group, offset) ||
+        group->slots.count >= MYCO_GROUP_SPAN_MAX)
+        return;
+    struct myco__slot *slot = myco__group_get_slot(group, offset);
+    if (slot->status.state == MYCO__SLOT_DEAD) return;
+    await_ack(group, slot, member, now_ms);
+    if (timeout_ms) set_slot_state(group, slot, MYCO__SLOT_IN_FLIGHT, now_ms + timeout_ms);
 }
 
 void myco_group_requeue(struct myco_group *group, uint64_t member, uint64_t offset)
@@ -616,6 +649,11 @@ uint64_t myco_group_ack_floor(const struct myco_group *group)
 uint32_t myco_group_pending_count(const struct myco_group *group)
 {
     return (uint32_t)group->slots.count - group->state_counts[MYCO__SLOT_NEW];
+}
+
+uint32_t myco_group_ready_count(const struct myco_group *group)
+{
+    return group->state_counts[MYCO__SLOT_READY];
 }
 
 uint64_t myco_group_count_unread(const struct myco_group *group, uint64_t last)

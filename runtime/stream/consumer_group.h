@@ -19,7 +19,9 @@
  * with it again.
  *
  * In an ordered group, the messages of one key are delivered one at a time, and later ones are
- * held. */
+ * held. A new primary first adopts the deliveries that members report. An ack that is not committed
+ * would be lost if its member failed together with the primary, and the message would be repeated
+ * after its successor. So until the commit, only that member can receive the successor. */
 #pragma once
 
 #include "base/buf.h"
@@ -62,6 +64,7 @@ struct myco_partition_view {
     void *data;
     /* The offsets that the group may want, or NULL for all. classify() is not called for others. */
     const struct myco_offsets *candidate_offsets;
+    bool has_uncommitted_acks_of_others; /* Of members other than the one that takes messages. */
 };
 
 struct myco_group;
@@ -133,6 +136,10 @@ void myco_group_fail(struct myco_group *group, uint64_t member, uint64_t offset,
     const char *reason, uint64_t now_ms);
 /* Restarts the ack timeout of a message in flight. */
 void myco_group_renew(struct myco_group *group, uint64_t member, uint64_t offset, uint64_t now_ms);
+/* Records that `member` is handling a message from a former primary, for up to `timeout_ms` more,
+ * or for the ack timeout if that is 0. Call it before the group delivers any message. */
+void myco_group_adopt_delivery(struct myco_group *group, uint64_t member, uint64_t offset,
+    uint32_t timeout_ms, uint64_t now_ms);
 /* Requeues a message that was not processed. This delivery does not count as an attempt. */
 void myco_group_requeue(struct myco_group *group, uint64_t member, uint64_t offset);
 /* Releases a member's messages. If it died, each counts as a failed attempt; otherwise not. */
@@ -169,6 +176,7 @@ struct myco_group_counts {
 };
 /* Counts the offsets up to `last` that the group has not examined yet. */
 uint64_t myco_group_count_unread(const struct myco_group *group, uint64_t last);
+uint32_t myco_group_ready_count(const struct myco_group *group); /* Examined, and deliverable. */
 uint64_t myco_group_ack_floor(const struct myco_group *group);
 /* Counts the messages that are in flight, await a retry or their turn, or are out of attempts. */
 uint32_t myco_group_pending_count(const struct myco_group *group);

@@ -31,6 +31,8 @@ struct myco__slot {
     uint64_t offset;
     /* The group's `changes` count at this message's last failure. */
     uint64_t last_failure_change_number;
+    /* Once this change is committed, so are the acks from before the slot became ready. */
+    uint64_t ready_change_number;
     struct myco_list link;                  /* In the ready queue. */
     struct myco_heap_node timer;            /* In the group's `timers`. */
     struct myco_list member_link;           /* In the list of its member's slots. */

@@ -145,7 +145,9 @@
         "Lets the cluster forget departed members, so that any number of nodes can come and go")   \
     X(JOB_LIMITS, 68, 1, "job_limits",                                                             \
         "Adds the limits and pausing of job queues, keys and successors of jobs, postponing, and " \
-        "schedules that skip overlapping runs")
+        "schedules that skip overlapping runs")                                                    \
+    X(GROUP_TAKEOVER, 69, 1, "group_takeover",                                                     \
+        "Keeps ordered consumer groups in order when a partition gets a new primary")
 
 enum myco_feature {
 #define X(symbol, bit, built, name, doc) MYCO_FEATURE_##symbol = bit,

@@ -46,6 +46,8 @@
     X(SHARD_LOAD, 125, DATA, POLICY_TRAITS,                                                        \
         "Reports the size and load of shards, and a node's free space, for their placement")       \
     X(SEGMENT, 27, BULK, LARGE_DATA, "Requests or carries a part of a stream's segment file")      \
+    X(GROUP_TAKEOVER, 28, DATA, GROUP_TAKEOVER,                                                    \
+        "Asks a node which messages its consumers are handling, or confirms its report")           \
     X(BACKUP, 40, CONTROL, NONE,                                                                   \
         "Reports completed backup uploads to the node that coordinates backups, or carries the "   \
         "contents of the backup manifest")                                                         \

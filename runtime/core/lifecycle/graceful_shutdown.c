@@ -1,6 +1,7 @@
 /* Graceful shutdown, in these stages:
  *
- *   FLUSH           Requeue running jobs and upload to the backup, then announce the shutdown.
+ *   FLUSH           Requeue running jobs, commit the consumers' acknowledgements and upload to the
+ *                   backup, then announce the shutdown.
  *   WAIT            Remain a normal member while some shard has no other reachable in-sync member,
  *                   while other stopping nodes upload, or while the scrub replaces a damaged log.
  *   DEPART          Commit LEAVE: the node drops out of its replica sets, and gets nothing new.
@@ -34,12 +35,14 @@
 #include "core/serve/write_behind_backlog.h"
 #include "core/shards/replicas.h"
 #include "core/stream/segment_handover.h"
+#include "core/stream/stream.h"
 #include "store/journal.h"
 
 #define STEP_INTERVAL_MS    20
 #define PEER_STOP_MS        40 /* Delay before LEAVE, to learn of peers that are stopping too. */
 #define LEAVE_TIMEOUT_MS    1500
 #define DRAIN_TIMEOUT_MS    1000 /* The wait for peers to confirm that no request is pending. */
+#define ACK_TIMEOUT_MS      2000 /* The wait for the commit of the consumers' acknowledgements. */
 #define RAFT_LEADER_WAIT_MS 1000 /* The wait for a Raft leader, if no data depends on this node. */
 /* The default time limit for uploads. The packaged service is killed after 60 s. */
 #define UPLOAD_LIMIT_MS 50000
@@ -643,6 +646,15 @@ static void flush_backup(void *data)
         on_store_flushed(core);
 }
 
+static void flush_acks(void *data)
+{
+    struct myco_core *core = data;
+    if (core_consumers_have_pending_acks(core) && stage_elapsed_ms(core) < ACK_TIMEOUT_MS)
+        myco_timer_start(&core->lifecycle->leave.ack_timer, STEP_INTERVAL_MS, 0);
+    else
+        flush_backup(core);
+}
+
 void myco_core_leave(
     struct myco_core *core, unsigned timeout_ms, void (*on_left)(void *data), void *data)
 {
@@ -661,7 +673,7 @@ void myco_core_leave(
     leave->lowest_held_replica_count = UINT32_MAX;
     enter_stage(core, LEAVE_FLUSH);
     core_note_activity(core);
-    core_attempts_release_all(core, flush_backup);
+    core_attempts_release_all(core, flush_acks);
 }
 
 const struct myco_err *myco_core_leave_result(const struct myco_core *core)
@@ -673,12 +685,14 @@ void core_leave_open(struct myco_core *core)
 {
     myco_timer_init(&core->lifecycle->leave.step_timer, core->env, on_leave_step_timer, core);
     myco_timer_init(&core->lifecycle->leave.handover_timer, core->env, on_leave_step_timer, core);
+    myco_timer_init(&core->lifecycle->leave.ack_timer, core->env, flush_acks, core);
 }
 
 void core_leave_close(struct myco_core *core)
 {
     myco_timer_stop(&core->lifecycle->leave.step_timer);
     myco_timer_stop(&core->lifecycle->leave.handover_timer);
+    myco_timer_stop(&core->lifecycle->leave.ack_timer);
     myco_defer_cancel(&core->lifecycle->leave.completion);
     if (core->lifecycle->closing_journal)
         myco_journal_cancel_close_callback(core->lifecycle->closing_journal);

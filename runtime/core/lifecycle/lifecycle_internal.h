@@ -11,7 +11,7 @@ struct core_control_loop_stall_tracker {
 };
 
 struct core_graceful_leave {
-    struct myco_timer step_timer, handover_timer;
+    struct myco_timer step_timer, handover_timer, ack_timer;
     struct myco_deferred completion; /* Ends the shutdown of a node without a journal. */
     unsigned timeout_ms;             /* The node gives up after this long without progress. */
     uint64_t deadline_ms, stage_started_ms, leader_seen_ms;

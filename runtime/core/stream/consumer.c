@@ -17,6 +17,7 @@
 #define IN_FLIGHT_BYTES_MAX        (16u << 20)
 #define SMALL_MESSAGE_SIZE_MAX     1024 /* Only their number is limited. */
 #define SHORT_POLL_MS              50   /* Poll time if partitions outnumber `in_flight_max`. */
+#define OFFSET_BITS                48   /* In the key of a position, below the partition. */
 #define CONSUMER_TICK_INTERVAL_MS                                                                  \
     500 /* How often to expire deliveries and retry failed partitions. */
 
@@ -113,10 +114,10 @@ void core_consumer_schedule(struct core_consumer *consumer)
 
 static uint64_t position_key(const struct myco_position *position)
 {
-    return (uint64_t)position->partition << 48 | position->offset;
+    return (uint64_t)position->partition << OFFSET_BITS | position->offset;
 }
 
-static void track_unacked(struct core_consumer *consumer, const struct myco_position *position)
+void core_consumer_track(struct core_consumer *consumer, const struct myco_position *position)
 {
     uint64_t deadline_ms = myco_now_ms(consumer->core->env) + consumer->ack_ms;
     /* Delete before inserting, so that the map's insertion order stays in deadline order. */
@@ -227,12 +228,20 @@ static void deliver_page(struct core_consumer_partition *partition, struct myco_
     struct myco_stream_record record;
     while (myco_read_left(&in) && !consumer->closed &&
            core_stream_record_decode(&in, partition->index, &record)) {
-        track_unacked(consumer, &record.position);
+        core_consumer_track(consumer, &record.position);
         set_unacked_size(consumer, position_key(&record.position),
             record.msg.data.size + record.msg.headers.size);
         core_subject_truncate(consumer->core, &record.msg.subject);
         consumer->cb(&record, consumer->data);
     }
+}
+
+static void end_fetch(struct core_consumer_partition *partition)
+{
+    partition->fetch = NULL;
+    partition->consumer->requested -= partition->requested;
+    partition->requested = 0;
+    partition->is_long_polling = false;
 }
 
 static void on_fetched(const struct myco_result *result, void *data)
@@ -244,10 +253,7 @@ static void on_fetched(const struct myco_result *result, void *data)
     /* The next fetch then repeats this one's number, so the group delivers the messages again. */
     if (!result->status && partition->joined && !is_valid_page(partition, result->value))
         result = &malformed;
-    partition->fetch = NULL;
-    consumer->requested -= partition->requested;
-    partition->requested = 0;
-    partition->is_long_polling = false;
+    end_fetch(partition);
     consumer->callback_depth++;
     if (!result->status && !++partition->fetch_number) partition->fetch_number = 1;
     if (!result->status) partition->read_error.code = 0;
@@ -293,6 +299,7 @@ static void on_acked(const struct myco_result *result, void *data)
                         result->status == MYCO_EUNKNOWN;
     /* Keep the acks for a retry, unless they have committed or the group no longer exists. */
     if (!is_transient) myco_buf_clear(&partition->sent_acks);
+    if (!is_transient && partition->report_acks_left) partition->report_acks_left--;
     core_consumer_schedule(partition->consumer);
 }
 
@@ -305,7 +312,7 @@ void core_consumer_ack(struct core_consumer *consumer, const struct myco_positio
     snprintf(shortened, sizeof shortened, "%s", reason ? reason : "");
     core_ack_request_add(&partition->queued_acks, position->offset, ack_kind, after_ms, shortened);
     if (ack_kind == CORE_ACK_IN_PROGRESS)
-        track_unacked(consumer, position);
+        core_consumer_track(consumer, position);
     else
         forget_unacked(consumer, position_key(position));
     /* Pause fetching, or the returned message would come straight back to this consumer. */
@@ -314,6 +321,51 @@ void core_consumer_ack(struct core_consumer *consumer, const struct myco_positio
     else if (ack_kind != CORE_ACK_IN_PROGRESS)
         consumer->paused_until_ms = 0;
     core_consumer_schedule(consumer);
+}
+
+/* A late reply of the former primary would bring messages that the report does not include. */
+static void cancel_fetch_from_former_primary(
+    struct core_consumer_partition *partition, uint64_t primary)
+{
+    struct core_op *fetch = partition->fetch;
+    if (!partition->requested || fetch->state == CORE_OP_WAITING) return;
+    if (primary == (fetch->state == CORE_OP_SENT ? fetch->sent_to : fetch->core->identity.id))
+        return;
+    core_op_cancel(fetch);
+    end_fetch(partition);
+}
+
+static void report_messages(struct core_consumer_partition *partition)
+{
+    struct core_consumer *consumer = partition->consumer;
+    uint64_t now_ms = myco_now_ms(consumer->core->env), deadline_ms, key;
+    uint64_t first_key = position_key(&(struct myco_position){.partition = partition->index});
+    for (uint32_t at = 0; (deadline_ms = myco_map_next_u64(&consumer->ack_deadlines, &at, &key));)
+        if (key >> OFFSET_BITS == partition->index && deadline_ms > now_ms)
+            core_ack_request_add(&partition->queued_acks, key - first_key, CORE_ACK_IN_PROGRESS,
+                (uint32_t)(deadline_ms - now_ms), ""); /* It is at most `ack_ms`. */
+    partition->report_acks_left =
+        (unsigned)(partition->sent_acks.size > 0) + (partition->queued_acks.size > 0);
+    core_consumer_schedule(consumer);
+}
+
+bool core_consumers_report(
+    struct myco_core *core, uint64_t primary, uint64_t septum, uint32_t index, uint64_t takeover_id)
+{
+    bool is_complete = true;
+    MYCO_LIST_EACH_OF (struct core_consumer, consumer, &core->streams->consumers, link) {
+        if (consumer->septum != septum || index >= consumer->partition_count || consumer->closed ||
+            consumer->options.order_mode == MYCO_ORDER_NONE)
+            continue;
+        struct core_consumer_partition *partition = &consumer->partitions[index];
+        if (partition->takeover_id != takeover_id) {
+            partition->takeover_id = takeover_id;
+            cancel_fetch_from_former_primary(partition, primary);
+            report_messages(partition);
+        }
+        if (partition->report_acks_left) is_complete = false;
+    }
+    return is_complete;
 }
 
 static void copy_options(struct core_consumer *consumer, const struct myco_consume_options *options)
@@ -393,6 +445,35 @@ struct core_consumer *core_consumer_open(struct myco_core *core, uint64_t septum
     return consumer;
 }
 
+static void on_closed_consumer_acked(const struct myco_result *result, void *data)
+{
+    struct core_streams *streams = data;
+    (void)result; /* After a failure, the group delivers the messages again. */
+    streams->closed_consumer_acks--;
+}
+
+/* Sends the next acknowledgements in a request that outlives the consumer. */
+static void send_last_acks(struct core_consumer_partition *partition)
+{
+    struct core_streams *streams = partition->consumer->core->streams;
+    send_acks(partition);
+    if (!partition->ack_op) return;
+    partition->ack_op->cb = on_closed_consumer_acked;
+    partition->ack_op->data = streams;
+    partition->ack_op = NULL;
+    streams->closed_consumer_acks++;
+    myco_buf_clear(&partition->sent_acks);
+}
+
+bool core_consumers_have_pending_acks(const struct myco_core *core)
+{
+    MYCO_LIST_EACH_OF (const struct core_consumer, consumer, &core->streams->consumers, link)
+        for (uint32_t i = 0; i < consumer->partition_count; i++)
+            if (consumer->partitions[i].queued_acks.size || consumer->partitions[i].sent_acks.size)
+                return true;
+    return core->streams->closed_consumer_acks > 0;
+}
+
 void core_consumer_close(struct core_consumer *consumer)
 {
     core_pull_consumer_close(consumer);
@@ -401,13 +482,8 @@ void core_consumer_close(struct core_consumer *consumer)
         if (partition->fetch) core_op_cancel(partition->fetch);
         if (partition->ack_op) core_op_cancel(partition->ack_op);
         partition->ack_op = NULL;
-        /* Resend the unconfirmed acknowledgements, then send the queued ones. Ignore replies. */
-        send_acks(partition);
-        if (partition->ack_op) partition->ack_op->cb = core_ignore_result;
-        partition->ack_op = NULL;
-        myco_buf_clear(&partition->sent_acks);
-        send_acks(partition);
-        if (partition->ack_op) partition->ack_op->cb = core_ignore_result;
+        send_last_acks(partition); /* The unconfirmed acknowledgements, if there are any. */
+        send_last_acks(partition);
         struct myco_buf request = core_group_request(CORE_VERB_LEAVE, consumer->name);
         myco_buf_u64(&request, consumer->member_id);
         myco_buf_u8(&request, consumer->is_ephemeral);

@@ -10,6 +10,8 @@ struct core_consumer_partition {
     uint32_t fetch_number;     /* The number of the fetch in flight, or of the next one. */
     struct core_op *fetch, *ack_op;
     struct myco_buf queued_acks, sent_acks; /* Encoded acknowledgements: queued, and in flight. */
+    uint64_t takeover_id;      /* The last takeover for which the consumer reported its messages. */
+    unsigned report_acks_left; /* The ack requests that must finish to complete that report. */
     /* The last reply's error, if any. See core_partition_read_error(). */
     struct myco_err read_error;
     /* The `fetch` reply starts with the count of messages lost to retention. */
@@ -66,6 +68,8 @@ struct core_consumer {
 /* ── core/stream/consumer.c ── */
 void core_consumer_send_fetch(
     struct core_consumer_partition *partition, uint32_t count, uint32_t wait_ms);
+/* Records that the consumer is handling a message, until it acknowledges it or `ack_ms` pass. */
+void core_consumer_track(struct core_consumer *consumer, const struct myco_position *position);
 void core_consumer_schedule(struct core_consumer *consumer);
 /* Call after a callback. Frees the consumer and returns false if it was closed and is unused. */
 bool core_consumer_unref(struct core_consumer *consumer);

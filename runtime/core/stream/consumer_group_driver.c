@@ -50,6 +50,7 @@ void core_groups_close(struct core_partition *partition)
 {
     core_partition_fail_parked_requests(partition, NULL);
     core_message_retention_reset(partition);
+    core_takeover_end(partition);
     partition->has_corrupt_group = false;
     MYCO_LIST_EACH_OF (struct core_group, group, &partition->groups, link) group_free(group);
     myco_map_free(&partition->groups_by_name);
@@ -368,6 +369,13 @@ static const struct myco_offsets *offsets_to_check(struct core_group *group, uin
     return NULL;
 }
 
+static bool has_uncommitted_acks_of_others(const struct core_group *group, uint64_t member)
+{
+    uint64_t change =
+        member == group->last_acker ? group->other_ack_change : group->last_ack_change;
+    return change > myco_group_committed_changes(group->state);
+}
+
 uint32_t core_group_deliver_page(struct core_group *group, uint64_t id, uint32_t count,
     struct myco_buf *out, uint64_t *load_offset)
 {
@@ -379,11 +387,13 @@ uint32_t core_group_deliver_page(struct core_group *group, uint64_t id, uint32_t
     struct myco_partition_view context = {.last_offset = group->partition->last,
         .now_ms = myco_elapsed_ms(core->env),
         .classify = classify_message,
-        .data = &scan};
+        .data = &scan,
+        .has_uncommitted_acks_of_others = has_uncommitted_acks_of_others(group, id)};
     struct myco_group_delivery delivery = {0};
     uint32_t message_count = 0;
     /* Deliver nothing until the group's start offset has been committed. */
     if (!myco_group_committed_changes(group->state)) return 0;
+    if (group->awaits_reports) return 0;
     if (myco_shard_is_sealed(replica->shard)) return 0; /* The primary role is being handed over. */
     skip_unmatched_messages(group);
     context.candidate_offsets = offsets_to_check(group, load_offset);
@@ -437,7 +447,18 @@ static bool accepts_ack(const struct core_group *group, uint64_t offset)
            (subject && myco_filter_matches(myco_str(options->filter), subject->name));
 }
 
-void core_group_apply_acks(struct core_group *group, uint64_t member, struct myco_reader *in)
+static void acknowledge(struct core_group *group, uint64_t member, uint64_t offset)
+{
+    myco_group_ack(group->state, offset);
+    if (member != group->last_acker) group->other_ack_change = group->last_ack_change;
+    group->last_acker = member;
+    group->last_ack_change = myco_group_change_count(group->state);
+    core_release_message_on_ack(group->partition, offset);
+    MYCO_METRIC_ADD(group->partition->replica->core->env->metrics, STREAM_ACKS, 1);
+}
+
+void core_group_apply_acks(
+    struct core_group *group, uint64_t member, uint64_t node, struct myco_reader *in)
 {
     struct myco_core *core = group->partition->replica->core;
     uint64_t now_ms = myco_elapsed_ms(core->env);
@@ -449,12 +470,12 @@ void core_group_apply_acks(struct core_group *group, uint64_t member, struct myc
         myco_read_str(in, reason, sizeof reason);
         if (in->failed || offset > group->partition->last) continue;
         if (ack_kind == CORE_ACK_DONE) {
-            if (!accepts_ack(group, offset)) continue;
-            myco_group_ack(group->state, offset);
-            core_release_message_on_ack(group->partition, offset);
-            MYCO_METRIC_ADD(core->env->metrics, STREAM_ACKS, 1);
+            if (accepts_ack(group, offset)) acknowledge(group, member, offset);
         } else if (ack_kind == CORE_ACK_FAILED) {
             myco_group_fail(group->state, member, offset, after_ms, reason, now_ms);
+        } else if (ack_kind == CORE_ACK_IN_PROGRESS && group->awaits_reports && member) {
+            core_group_touch_member(group, member, node);
+            myco_group_adopt_delivery(group->state, member, offset, after_ms, now_ms);
         } else if (ack_kind == CORE_ACK_IN_PROGRESS) {
             myco_group_renew(group->state, member, offset, now_ms);
         } else {

@@ -13,7 +13,7 @@
 
 static uint64_t group_wakeup_delay_ms(const struct core_group *group, uint64_t now_ms)
 {
-    if (group->pending_change_number || group->dead_letter_offset ||
+    if (group->pending_change_number || group->dead_letter_offset || group->awaits_reports ||
         myco_group_pending_count(group->state))
         return 0;
     uint32_t idle_ms = myco_group_options(group->state)->idle_ms;
@@ -94,7 +94,7 @@ void core_partition_add_work(struct core_replica *primary, struct core_pending_w
     MYCO_LIST_EACH_OF (const struct core_group, group, &partition->groups, link) {
         struct myco_group_counts counts;
         myco_group_get_counts(group->state, &counts);
-        if (counts.dead) core_work_due_in(work, 0);
+        if (counts.dead || group->awaits_reports) core_work_due_in(work, 0);
         core_work_due_at(
             work, myco_group_next_due_ms(group->state), myco_elapsed_ms(primary->core->env));
     }

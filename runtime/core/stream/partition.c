@@ -296,6 +296,7 @@ void core_partition_init_primary(struct core_partition *partition)
         core_partition_add_pending_growth(partition, (int64_t)cost);
     core_groups_close(partition);
     core_groups_load(partition);
+    core_takeover_begin(partition);
     core_reindex_uncommitted(partition);
 }
 
@@ -481,5 +482,6 @@ void core_partition_tick(struct core_replica *replica)
     core_partition_apply_retention(partition, options);
     core_removed_ids_prune(partition);
     core_sealing_run(partition, options);
+    core_takeover_tick(partition);
     core_groups_tick(partition);
 }

@@ -194,8 +194,12 @@ void core_pull_consumer_on_page(struct core_consumer_partition *partition, struc
         page = myco_bytes((const char *)page.data + sizeof(uint64_t), myco_read_left(&in));
     }
     for (; myco_read_left(&in) && core_stream_record_decode(&in, partition->index, &record);
-         record_count++)
-        if (!pull->cb) return_to_group(consumer, &record);
+         record_count++) {
+        if (!pull->cb)
+            return_to_group(consumer, &record);
+        else if (consumer->options.order_mode != MYCO_ORDER_NONE)
+            core_consumer_track(consumer, &record.position);
+    }
     if (!pull->cb || !record_count) return;
     myco_buf_u32(&pull->fetched_pages, partition->index);
     myco_buf_slice(&pull->fetched_pages, page);

@@ -50,9 +50,10 @@ void core_partition_fail_parked_requests(struct core_partition *partition, struc
 /* Limits a fetch to a fair share of the available messages when several members are waiting. */
 static uint32_t fair_share(const struct core_parked_request *request)
 {
-    uint64_t unread_count =
-        myco_group_count_unread(request->group->state, request->partition->last);
-    uint64_t share = unread_count / request->group->waiting_fetch_count + 1;
+    const struct myco_group *state = request->group->state;
+    uint64_t available_count =
+        myco_group_count_unread(state, request->partition->last) + myco_group_ready_count(state);
+    uint64_t share = available_count / request->group->waiting_fetch_count + 1;
     return share < request->max_count ? (uint32_t)share : request->max_count;
 }
 
@@ -275,6 +276,11 @@ static bool group_has_other_owner(const struct core_group *group, uint64_t owner
     return owner && current_owner && owner != current_owner;
 }
 
+static uint64_t sender_of(const struct core_partition *partition, const struct core_token *token)
+{
+    return token->node ? token->node : partition->replica->core->identity.id;
+}
+
 static int serve_fetch(
     struct core_partition *partition, struct myco_reader *in, const struct core_token *token)
 {
@@ -307,8 +313,7 @@ static int serve_fetch(
         options.start_ms = start_value;
     rc = core_group_open(partition, name, &options, start_offset, &request.group);
     if (rc) return rc;
-    core_group_touch_member(request.group, request.member,
-        token->node ? token->node : partition->replica->core->identity.id);
+    core_group_touch_member(request.group, request.member, sender_of(partition, token));
     request.max_count = max_count < CORE_FETCH_COUNT_MAX ? max_count : CORE_FETCH_COUNT_MAX;
     if (!max_count) request.awaited_change = myco_group_change_count(request.group->state);
     if (max_count) drop_previous_fetch(request.group, request.member);
@@ -326,7 +331,7 @@ static int serve_ack(
     if (in->failed) return MYCO_EPROTO;
     int rc = core_group_open(partition, name, NULL, 0, &request.group);
     if (rc) return rc;
-    core_group_apply_acks(request.group, member, in);
+    core_group_apply_acks(request.group, member, sender_of(partition, token), in);
     if (in->failed) return MYCO_EPROTO;
     request.awaited_change = myco_group_change_count(request.group->state);
     return park_request(partition, token, &request, 0);

@@ -221,6 +221,7 @@ uint64_t core_stream_memory_share(const struct myco_core *core);
  * records that it replaces may have that segment's messages. */
 bool core_stream_can_back_up(struct core_replica *replica, bool distrusts_store, bool is_urgent);
 void core_segment_fetch_receive(struct myco_core *core, uint64_t peer, struct myco_slice payload);
+void core_takeover_receive(struct myco_core *core, uint64_t peer, struct myco_slice payload);
 /* Call this when the node stops being the primary. */
 void core_groups_close(struct core_partition *partition);
 void core_streams_tick(struct myco_core *core);
@@ -232,6 +233,8 @@ void core_scrub_now(struct myco_core *core, myco_result_cb cb, void *data);
 uint64_t core_partition_maintenance_delay_ms(const struct core_replica *replica);
 void core_partition_add_work(struct core_replica *primary, struct core_pending_work *work);
 void core_consumers_add_work(struct myco_core *core, struct core_pending_work *work);
+/* Returns whether an open or closed consumer has acknowledgements that are not committed yet. */
+bool core_consumers_have_pending_acks(const struct myco_core *core);
 void core_consumers_schedule(struct myco_core *core); /* Lets paused consumers check the time. */
 /* Updates the partition's share of the node's stream metrics (inspect.c). */
 void core_partition_update_metrics(struct core_replica *replica);

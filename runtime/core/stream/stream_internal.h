@@ -38,7 +38,9 @@ struct core_streams {
     /* Each partition's newest unfinished append (append_order.c). */
     struct myco_map last_append_by_partition;
     uint64_t last_append_number;
-    uint64_t total_lag; /* The sum of core_replica.reported_lag. */
+    uint64_t takeover_count;
+    uint32_t closed_consumer_acks; /* The unfinished ack requests of closed consumers. */
+    uint64_t total_lag;            /* The sum of core_replica.reported_lag. */
 };
 
 /* ── subject_bindings.c ── */
@@ -94,6 +96,11 @@ struct core_partition {
     struct myco_map stored_group_names; /* Name hash → name (owned), for each group in the table. */
     uint64_t pending_first;             /* The value of `first` once the whole log has committed. */
     struct myco_list groups, parked;    /* Used only on the primary. */
+    struct core_takeover {
+        uint64_t id; /* 0 unless a group awaits reports (group_takeover.c). */
+        uint64_t started_ms;
+        struct myco_map confirmed_nodes;
+    } takeover;
     struct core_segment_storage storage;
     struct core_unsealed_copy {
         uint64_t log_offset, log_epoch; /* The end of the log when the copy began. */
@@ -141,7 +148,11 @@ struct core_group {
     uint64_t dropped_unacked_count;
     /* Unacked messages dropped since a fetch reply last reported them. */
     uint64_t unreported_missed;
-    bool was_moved; /* Its members may still hold messages from before a seek. */
+    /* The member that acknowledged last, and the group's change counts after its last ack and
+     * after the last ack of any other member. */
+    uint64_t last_acker, last_ack_change, other_ack_change;
+    bool awaits_reports; /* It delivers nothing until the consumers have reported their messages. */
+    bool was_moved;      /* Its members may still hold messages from before a seek. */
     char name[MYCO_STATE_NAME_MAX + 1];
 };
 
@@ -324,8 +335,14 @@ void core_group_on_leave(struct core_group *group, uint64_t member);
  * their number. `*load_offset` is a message that must first be read from a segment, or 0. */
 uint32_t core_group_deliver_page(struct core_group *group, uint64_t member, uint32_t count,
     struct myco_buf *out, uint64_t *load_offset);
-void core_group_apply_acks(struct core_group *group, uint64_t member, struct myco_reader *in);
+void core_group_apply_acks(
+    struct core_group *group, uint64_t member, uint64_t node, struct myco_reader *in);
 void core_group_process_dead_letters(struct core_group *group); /* See dead_letters.c. */
+
+/* ── core/stream/group_takeover.c ── */
+void core_takeover_begin(struct core_partition *partition); /* Call after loading the groups. */
+void core_takeover_tick(struct core_partition *partition);
+void core_takeover_end(struct core_partition *partition);
 
 /* ── core/stream/inspect.c ── */
 /* Returns whether to delay core_partition_inspect() briefly, until its data is read from disk. */
@@ -358,5 +375,9 @@ uint64_t core_unsealed_copy_last_offset(const char *path);
 bool core_unsealed_copy_is_current(const struct core_partition *partition);
 
 /* ── core/stream/consumer.c ── */
+/* Makes the ordered consumers of a partition report their messages to its new primary, once for
+ * each `takeover_id`. Returns true when all reports have arrived. */
+bool core_consumers_report(struct myco_core *core, uint64_t primary, uint64_t septum,
+    uint32_t index, uint64_t takeover_id);
 void core_consumers_close(struct myco_core *core);
 void core_consumers_take(struct myco_core *core, struct myco_core *old);

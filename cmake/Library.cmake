@@ -249,6 +249,17 @@ if(MYCO_TESTS)
   add_test(NAME sim_object COMMAND mycorrizal sim --object --seeds 8 --seconds 9 --quiet --no-lua)
 endif()
 
+# The program of simulator campaigns. It is `mycorrizal` with variable internal limits, also in a release build.
+if(MYCO_TESTS)
+  get_target_property(replaced myco_variable_limits SOURCES)
+  list(JOIN replaced "|" replaced)
+  add_executable(mycorrizal-sim EXCLUDE_FROM_ALL $<TARGET_OBJECTS:myco_variable_limits>
+    "$<FILTER:${cli};${objects},EXCLUDE,/(${replaced})\\.o>")
+  target_link_libraries(mycorrizal-sim PRIVATE myco_warnings ${libraries})
+  set_target_properties(mycorrizal-sim PROPERTIES ENABLE_EXPORTS ON LINKER_LANGUAGE C
+    RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin)
+endif()
+
 # The node that scripts/bench/cost measures. It needs the headers of Valgrind.
 if(MYCO_TESTS)
   myco_program(bench_cost EXCLUDE_FROM_ALL scripts/bench/cost.d/host.c scripts/bench/cost.d/c_operations.c)

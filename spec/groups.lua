@@ -60,8 +60,8 @@ local groups <const> = {
     tests = "sim:--swarm* sim:--diskless*",
     commands = {
       -- Pairs of the rare features need thousands of seeds. spec/seeds.txt has runs with them.
-      { "scripts/sim-campaign -n 600 -s 70000 -- --swarm --without lasting-faults,topology,lost-voter,lost-objects",
-        background = true },
+      { "scripts/sim-campaign -n 600 -s 70000 -- --swarm"
+        .. " --without lasting-faults,topology,lost-voter,lost-objects,small-limits", background = true },
     },
   },
   {

@@ -1,6 +1,7 @@
 /* The invariants of a node's shards, stream partitions, outboxes, resharding and backups. */
 #include "core/invariants.h"
 
+#include "base/internal_limits.h"
 #include "consensus/leader/invariants.h"
 #include "core/backup/backup_internal.h"
 #include "core/outbox/lanes.h"
@@ -160,7 +161,7 @@ static void check_replicas(const struct myco_core *core)
 
 static void check_backup_invariants(const struct core_backup *backup)
 {
-    MYCO_ASSERT(backup->queued_reports.count <= BACKUP_QUEUED_REPORTS_MAX);
+    MYCO_ASSERT(backup->queued_reports.count <= MYCO_LIMIT(QUEUED_UPLOAD_REPORTS));
     MYCO_ASSERT(myco_list_empty(&backup->pending_acks) == !backup->uploads->pending_ack_count);
     MYCO_ASSERT_IF(backup->uploads->owns_chain || backup->writing_manifest,
         backup->uploads->chain && backup->uploads->epoch);

@@ -23,6 +23,7 @@
  *
  * A datagram is validated completely before any of it is applied. The same format is used over TCP,
  * with up to 32 KiB. Both are encrypted if there is a key (datagram_encryption.h). */
+#include "base/internal_limits.h"
 #include "gossip/swim_private.h"
 
 #include <string.h>
@@ -56,7 +57,8 @@ bool myco__encode_member(struct myco_swim *swim, const struct myco__member *memb
         myco_buf_u16(buf, public_member->meta_size);
         myco_buf_bytes(buf, public_member->meta, public_member->meta_size);
     }
-    if (buf->size <= swim->out_buffer_bytes_max) return true;
+    if (!MYCO_LIMIT_REACHED(GOSSIP_DATAGRAM_BYTES, buf->size > swim->out_buffer_bytes_max))
+        return true;
     buf->size = old_size;
     return false;
 }
@@ -82,7 +84,7 @@ void myco__begin_datagram(struct myco_swim *swim)
 {
     struct myco_buf *buf = &swim->out;
     myco_buf_clear(buf);
-    swim->out_buffer_bytes_max = MYCO__PLAINTEXT_SIZE_MAX;
+    swim->out_buffer_bytes_max = MYCO_LIMIT(GOSSIP_DATAGRAM_BYTES) - MYCO_ENCRYPTION_OVERHEAD;
     myco_buf_u32(buf, MYCO__SWIM_MAGIC);
     myco_buf_u8(buf, MYCO__SWIM_VERSION);
     myco_buf_u64(buf, swim->cluster_hash);

@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/descriptors.h"
 #include "base/err.h"
+#include "base/internal_limits.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
 #include "net/net_private.h"
@@ -158,7 +159,7 @@ static void set_options(struct myco_net *net, const struct myco_net_options *req
 {
     struct myco_net_options *options = &net->options;
     *options = *requested;
-    static const size_t lanes[] = {16 << 20, 64 << 20, 64 << 20};
+    const size_t lanes[] = {16 << 20, MYCO_LIMIT(SEND_QUEUE_BYTES), MYCO_LIMIT(SEND_QUEUE_BYTES)};
     for (int i = 0; i < MYCO_LANE_COUNT; i++) {
         if (options->lane_size_max[i] == 0) options->lane_size_max[i] = lanes[i];
     }

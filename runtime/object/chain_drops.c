@@ -4,6 +4,7 @@
 
 #include "base/err.h"
 #include "base/hash.h"
+#include "base/internal_limits.h"
 #include "base/mem.h"
 #include "base/slice.h"
 #include "object/chain_private.h"
@@ -180,7 +181,8 @@ static bool needs_catalog_checkpoint(const struct chain_task *task)
     if (chain->wants_checkpoint || !last_catalog->checkpoint_sequence ||
         last_catalog->manifest.epoch != chain->epoch ||
         last_catalog->manifest.sequence + 1 != task->manifest.sequence ||
-        task->manifest.sequence - last_catalog->checkpoint_sequence > MYCO_CATALOG_DELTAS_MAX ||
+        MYCO_OVER_LIMIT(
+            MANIFEST_DELTAS, task->manifest.sequence - last_catalog->checkpoint_sequence) ||
         task->manifest.shard_count < last_catalog->manifest.shard_count)
         return true;
     for (uint32_t i = 0; i < task->manifest.shard_count; i++)

@@ -8,16 +8,21 @@
  * units. Beyond it, a send fails with EFULL, and on_drain follows once half the window is free. So
  * a slow receiver applies backpressure, and hubs queue little. The lower transport splits large
  * messages. */
+#include "base/internal_limits.h"
 #include "route/route_private.h"
 #include "wire/message.h"
 
-#define ACK_AFTER_BYTES (256 * 1024)
+#define ACK_AFTER_BYTES (MYCO_LIMIT(RELAY_WINDOW_BYTES) / 4)
 #define ACK_DELAY_MS    200
 /* The minimum time between replies to data that arrives for a closed session. */
 #define STALE_REPLY_INTERVAL_MS 50
 
 /* Max unacknowledged bytes per lane, overhead included. A lone message may be larger. */
-static const uint64_t window_units[MYCO_LANE_COUNT] = {1 << 20, 8 << 20, 32 << 20};
+static uint64_t window_units(enum myco_lane lane)
+{
+    static const uint64_t factors[MYCO_LANE_COUNT] = {1, 8, 32};
+    return factors[lane] * MYCO_LIMIT(RELAY_WINDOW_BYTES);
+}
 
 /* The next hop stays the same while data is in flight, so that messages are not reordered. */
 struct myco__peer *myco__flow_next_hop(
@@ -53,7 +58,8 @@ bool myco__flow_send_control(struct myco_route *route, struct myco__peer *hop, u
 
 bool myco__flow_fits_window(uint64_t in_flight, enum myco_lane lane, size_t size)
 {
-    return in_flight == 0 || in_flight + size + MYCO__MESSAGE_OVERHEAD <= window_units[lane];
+    return in_flight == 0 || !MYCO_LIMIT_REACHED(RELAY_WINDOW_BYTES,
+                                 in_flight + size + MYCO__MESSAGE_OVERHEAD > window_units(lane));
 }
 
 /* Returns 0, and the next hop in `*hop`, if the message can be sent now. */
@@ -255,7 +261,7 @@ static void notify_if_drained(
 {
     struct myco__session *session = peer->session;
     if (myco__session_state(peer) != MYCO__SESSION_OPEN || !session->was_full[lane]) return;
-    if (session->sent_units[lane] - session->acked_units[lane] > window_units[lane] / 2) return;
+    if (session->sent_units[lane] - session->acked_units[lane] > window_units(lane) / 2) return;
     session->was_full[lane] = false;
     route->events.on_drain(peer->id, lane, route->events.data);
 }

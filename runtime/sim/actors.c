@@ -56,6 +56,7 @@ static const struct {
     {&sim_swapdb_actor, SIM_BIT(SWAPDB)},
     {&sim_limits_actor, SIM_BIT(MEMORY_LIMIT) | SIM_BIT(SIZE_LIMIT)},
     {&sim_client_nodes_actor, SIM_BIT(CLIENT_NODES)},
+    {&sim_bursts_actor, SIM_BIT(SMALL_LIMITS)},
     {&sim_background_work_actor, NO_FEATURE_REQUIRED},
 };
 

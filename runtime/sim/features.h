@@ -9,7 +9,7 @@ enum sim_feature_kind {
 };
 
 /* X(symbol, name, kind, weight, nodes). `weight` is its relative chance of being picked at random,
- * and is low for slow features. `nodes` is the smallest cluster in which it has an effect. */
+ * and is low for slow features. With 0, only --with selects it. `nodes` is the smallest cluster in which it has an effect. */
 #define SIM_FEATURES(X)                                                                            \
     X(TRANSACTIONS, "transactions", WORKLOAD, 4, 1)                                                \
     X(CONTAINERS, "containers", WORKLOAD, 4, 1)                                                    \
@@ -34,6 +34,7 @@ enum sim_feature_kind {
     X(SWAPDB, "swapdb", WORKLOAD, 4, 1)                                                            \
     X(SIZE_LIMIT, "size-limit", WORKLOAD, 3, 1)                                                    \
     X(MEMORY_LIMIT, "memory-limit", WORKLOAD, 3, 1)                                                \
+    X(SMALL_LIMITS, "small-limits", WORKLOAD, 0, 1)                                                \
     X(BACKUP, "backup", WORKLOAD, 4, 1)                                                            \
     X(SEPTUM_RESTORE, "septum-restore", DISTURBANCE, 4, 1)                                         \
     X(DELETION, "deletion", DISTURBANCE, 4, 1)                                                     \

@@ -314,6 +314,7 @@ struct sim_world *sim_world_new(const struct sim_options *options)
     }
     if (!myco_module_exists(CORE_ENGINE_MODULE))
         world->options.features &= ~(SIM_BIT(REDIS) | SIM_BIT(SWAPDB));
+    sim_small_limits_draw(&world->options);
     myco_sim_options_init(
         &sim_options, options->seed, sim_host_count(world) + options->runs_store_mistakes);
     sim_options.on_start = on_host_start;
@@ -358,6 +359,7 @@ void sim_world_free(struct sim_world *world)
         myco_free(allocations[i]);
     myco_buf_free(&world->allocations);
     myco_free(world);
+    sim_small_limits_restore();
 }
 
 /* What to wait for. At most one function is set. With neither, only a violation ends the wait. */
@@ -516,6 +518,7 @@ static void quiesce_and_verify(struct sim_world *world)
         world, sim_streams_all_consumed, "a group does not settle what a stream has");
     if (world->options.is_swarm) {
         sim_await_background_work_idle(world);
+        sim_bursts_await_rest(world);
         sim_limits_await_disk_cleanup(world);
     } else {
         sim_run_for(world, REPLICA_CONVERGENCE_WAIT_MS);

@@ -216,6 +216,8 @@ static int parse_arguments(struct command *command, int argc, char **argv, struc
         rc = add_policy(command, path, err);
     if (rc == 0) rc = sim_features_parse(command->with_list, &options->required_features, err);
     if (rc == 0) rc = sim_features_parse(command->without_list, &options->excluded_features, err);
+    if (rc == 0 && options->required_features & ~options->excluded_features & SIM_BIT(SMALL_LIMITS))
+        rc = sim_small_limits_check_build(err);
     if (rc) return rc;
     if (command->topology) options->topology_policy = command->topology;
     options->disk_faults |= options->all_faults;
@@ -355,7 +357,10 @@ static int run_command(struct command *command, struct myco_err *err)
     if (command->failover) return sim_measure_failover(&command->options);
     if (!command->file) run_all_seeds(command, &totals);
     if (command->print_pairs) sim_feature_pairs_print(&totals.pairs, stdout);
-    if (command->print_marks) sim_marks_print(&totals.marks, stdout);
+    if (command->print_marks) {
+        sim_marks_print(&totals.marks, stdout);
+        sim_small_limits_print_marks(stdout);
+    }
     printf("%llu passed, %llu failed\n", (unsigned long long)totals.passed,
         (unsigned long long)totals.failed);
     return totals.failed ? 1 : 0;

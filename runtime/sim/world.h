@@ -128,6 +128,7 @@ struct sim_world {
     struct sim_job_queue_workload *jobs;
     struct sim_job_limits *job_limits;
     struct sim_limits_workload *limits;
+    struct sim_bursts *bursts;
     struct sim_background_work_counts *background_work;
     struct backup_workload *backups;
     struct swapdb_workload *swaps;

@@ -13,14 +13,14 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/internal_limits.h"
 #include "base/mem.h"
 #include "store/invariants.h"
 #include "store/journal_internal.h"
 
 #define DEFAULT_SEGMENT_SIZE      (UINT64_C(16) * 1024 * 1024)
 #define QUEUED_SIZE_MAX           ((size_t)64 * 1024 * 1024)
-#define WRITE_BATCH_BYTES         ((size_t)1024 * 1024) /* A batch may exceed this by one record. */
-#define SPARE_BATCH_SIZE_MAX      (2 * WRITE_BATCH_BYTES)
+#define SPARE_BATCH_SIZE_MAX      (2 * MYCO_DEFAULT_LIMIT_JOURNAL_BATCH_BYTES)
 #define ZERO_FILL_SEGMENT_DIVISOR 64 /* 1/64 of a segment is filled with zeros in advance. */
 #define WATERMARK_DELAY_MS        50
 /* The longest wait for further records, before a batch is written. */
@@ -69,7 +69,8 @@ static struct myco__batch *batch_for_append(struct myco_journal *journal, size_t
     struct myco__batch *batch = NULL;
     if (!myco_list_empty(&journal->batches)) {
         batch = MYCO_CONTAINER(journal->batches.prev, struct myco__batch, link);
-        if (batch->is_writing || batch->bytes.size >= WRITE_BATCH_BYTES) batch = NULL;
+        if (batch->is_writing || MYCO_AT_LIMIT(JOURNAL_BATCH_BYTES, batch->bytes.size))
+            batch = NULL;
     }
     bool is_new_batch = batch == NULL;
     if (is_new_batch) batch = batch_new(journal);

@@ -11,12 +11,12 @@
 #include <stdio.h>
 
 #include "base/hash.h"
+#include "base/internal_limits.h"
 #include "base/mem.h"
 #include "store/journal_internal.h"
 #include "store/journal_spill.h"
 
-#define RUNNING_JOBS_MAX 8
-#define SPILL_PART_SIZE  ((size_t)1024 * 1024) /* The size of a large snapshot's parts. */
+#define SPILL_PART_SIZE ((size_t)1024 * 1024) /* The size of a large snapshot's parts. */
 /* The most bytes buffered while the previous part is written. */
 #define BUFFERED_SIZE_MAX              (2 * SPILL_PART_SIZE)
 #define SNAPSHOT_REQUESTS_PER_STEP_MAX 256 /* Snapshot requests per loop iteration. */
@@ -222,7 +222,7 @@ static bool is_job_stuck(const struct myco_journal *journal, const struct myco_j
 void myco__journal_start_jobs(struct myco_journal *journal)
 {
     MYCO_LIST_EACH (link, &journal->busy_streams) {
-        if (journal->running_jobs >= RUNNING_JOBS_MAX) return;
+        if (MYCO_AT_LIMIT(JOURNAL_SNAPSHOT_JOBS, journal->running_jobs)) return;
         struct myco_journal_job *job = first_snapshot_job(link);
         if (is_job_stuck(journal, job)) {
             job_end(job);
@@ -290,7 +290,7 @@ void myco_journal_snapshot_on_bytes_added(struct myco_journal_job *job)
 bool myco_journal_snapshot_must_wait(
     const struct myco_journal *journal, const struct myco_journal_job *job)
 {
-    if (job == NULL) return journal->running_jobs >= RUNNING_JOBS_MAX;
+    if (job == NULL) return MYCO_AT_LIMIT(JOURNAL_SNAPSHOT_JOBS, journal->running_jobs);
     return job->spill != NULL && myco__spill_is_busy(job->spill) &&
            job->crc_size >= BUFFERED_SIZE_MAX;
 }

@@ -12,6 +12,7 @@
 
 #include "base/assert.h"
 #include "base/backoff.h"
+#include "base/internal_limits.h"
 #include "base/mem.h"
 #include "base/numbers.h"
 #include "store/invariants.h"
@@ -32,7 +33,7 @@ struct myco_shard *myco_shard_new(
     shard->options = *options;
     shard->options.tail_size_max = or_default(options->tail_size_max, MYCO__TAIL_SIZE_MAX);
     shard->options.pending_size_max =
-        or_default(options->pending_size_max, MYCO__DEFAULT_UNCOMMITTED_BYTES_MAX);
+        or_default(options->pending_size_max, MYCO_LIMIT(UNCOMMITTED_BYTES));
     shard->options.backlog_size_max = or_default(options->backlog_size_max, MYCO__BACKLOG_SIZE_MAX);
     shard->options.lag_ms = (unsigned)or_default(options->lag_ms, MYCO__REPLICA_LAG_MAX_MS);
     shard->effects = *effects;

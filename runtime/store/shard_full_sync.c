@@ -8,10 +8,10 @@
  * limit on unacknowledged bytes also limits its unsynced journal data.
  *
  * An older member gets a point-in-time snapshot (shard_snapshot.c), and then the later records. */
+#include "base/internal_limits.h"
 #include "store/shard_internal.h"
 
-#define BUDGET_BYTES_MIN        (4u * 1024) /* With a smaller byte budget, nothing is sent. */
-#define SYNC_PIECE_BYTES        (64u * 1024)
+#define BUDGET_BYTES_MIN        (4u * 1024)   /* With a smaller byte budget, nothing is sent. */
 #define SYNC_STEP_BYTES         (256u * 1024) /* The bytes that one step of a full sync generates. */
 #define STEPS_PER_ITERATION_MAX 4             /* Full sync steps per event-loop iteration. */
 
@@ -64,7 +64,8 @@ static size_t full_sync_bytes_allowed(struct myco_shard *shard, const struct myc
 {
     const struct myco__full_sync *sync = &member->full_sync;
     size_t budget_bytes = SYNC_STEP_BYTES;
-    if (myco__full_sync_unsent_bytes(sync) > 0 || sync->sent - sync->acked >= MYCO__WINDOW_SIZE)
+    if (myco__full_sync_unsent_bytes(sync) > 0 ||
+        MYCO_AT_LIMIT(REPLICATION_WINDOW_BYTES, sync->sent - sync->acked))
         return 0;
     if (shard->apply_progress.is_partly_applied ||
         (sync->feed != NULL && myco_feed_backlog(sync->feed) > 0))
@@ -121,9 +122,10 @@ static int send_full_sync_chunk(struct myco_shard *shard, struct myco__member *m
 static bool send_full_sync_pieces(struct myco_shard *shard, struct myco__member *member)
 {
     struct myco__full_sync *sync = &member->full_sync;
-    while (myco__full_sync_unsent_bytes(sync) > 0 && sync->sent - sync->acked < MYCO__WINDOW_SIZE) {
+    while (myco__full_sync_unsent_bytes(sync) > 0 &&
+           !MYCO_AT_LIMIT(REPLICATION_WINDOW_BYTES, sync->sent - sync->acked)) {
         uint64_t unsent_bytes = myco__full_sync_unsent_bytes(sync);
-        size_t size = unsent_bytes < SYNC_PIECE_BYTES ? (size_t)unsent_bytes : SYNC_PIECE_BYTES;
+        size_t size = MYCO_CAP_AT_LIMIT(FULL_SYNC_PIECE_BYTES, unsent_bytes);
         if (send_full_sync_chunk(shard, member, size) != 0) return false;
         sync->sent += size;
     }

@@ -35,17 +35,13 @@
 #include "store/shard_streaming_snapshot.h"
 
 #define MYCO__MEMBERS_MAX          (2 * MYCO_REPLICAS_MAX)
-#define MYCO__APPEND_SIZE_MAX      (256u * 1024)  /* A single larger record is sent alone. */
-#define MYCO__WINDOW_SIZE          (1024u * 1024) /* Unacknowledged bytes per member. */
-#define MYCO__UNACKED_RECORDS_MAX  4096u
 #define MYCO__UNACKED_MESSAGES_MAX 64u
 /* The most bytes in one message of a full sync. */
-#define MYCO__PIECE_SIZE_MAX                (256u * 1024)
-#define MYCO__COLLECTION_PART_SIZE          (64 * 1024) /* Snapshots split collections at this size. */
-#define MYCO__EPOCHS_MAX                    1024u /* The log remembers this many of the latest epochs. */
-#define MYCO__EPOCHS_SENT_MAX               64u /* The most epochs that a follower reports at once. */
-#define MYCO__TAIL_SIZE_MAX                 (256u * 1024)
-#define MYCO__DEFAULT_UNCOMMITTED_BYTES_MAX (16u * 1024 * 1024)
+#define MYCO__PIECE_SIZE_MAX       (256u * 1024)
+#define MYCO__COLLECTION_PART_SIZE (64 * 1024) /* Snapshots split collections at this size. */
+#define MYCO__EPOCHS_MAX           1024u /* The log remembers this many of the latest epochs. */
+#define MYCO__EPOCHS_SENT_MAX      64u   /* The most epochs that a follower reports at once. */
+#define MYCO__TAIL_SIZE_MAX        (256u * 1024)
 /* Snapshot sends keep this × pending_size_max of log. */
 #define MYCO__SNAPSHOT_LOG_RETENTION_FACTOR 4u
 #define MYCO__BACKLOG_SIZE_MAX              (4u * 1024 * 1024)

@@ -1,4 +1,5 @@
 /* The invariants of a shard's log, of its role, and of a primary's members. */
+#include "base/internal_limits.h"
 #include "store/invariants.h"
 #include "store/shard_internal.h"
 
@@ -71,8 +72,9 @@ static void check_unacked_record_invariants(const struct myco__member *member)
     uint64_t last_offset = 0;
     uint32_t unacked_size = 0, records = 0;
     MYCO_ASSERT(member->unacked_count <= MYCO__UNACKED_MESSAGES_MAX);
-    MYCO_ASSERT(member->unacked_records <= MYCO__UNACKED_RECORDS_MAX);
-    MYCO_ASSERT_IF(member->unacked_count > 1, member->unacked_size <= MYCO__WINDOW_SIZE);
+    MYCO_ASSERT(member->unacked_records <= MYCO_LIMIT(REPLICATION_WINDOW_RECORDS));
+    MYCO_ASSERT_IF(
+        member->unacked_count > 1, member->unacked_size <= MYCO_LIMIT(REPLICATION_WINDOW_BYTES));
     for (uint32_t i = 0; i < member->unacked_count; i++) {
         const struct myco__unacked_append *append =
             &member->unacked[(member->unacked_head + i) % MYCO__UNACKED_MESSAGES_MAX];

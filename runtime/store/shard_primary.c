@@ -15,9 +15,13 @@
  *     primary  │ 1 1 1 1 │ 3 3 3 │ 5          epochs of records
  *     member   │ 1 1 1 1 │ 3 3 3 3 3 │ 4      both have 3, and the primary's range ends first,
  *                              ▲              so the member truncates two records of 3, and 4 */
+#include "base/internal_limits.h"
 #include "store/shard_internal.h"
 
 #define SEND_BATCH_BYTES (64u * 1024) /* A batch of this many bytes is sent without waiting. */
+
+_Static_assert(MYCO_DEFAULT_LIMIT_REPLICATION_WINDOW_MESSAGES <= MYCO__UNACKED_MESSAGES_MAX,
+    "a member must be able to track its unacknowledged messages");
 
 void myco__member_write_header(const struct myco_shard *shard, const struct myco__member *member,
     uint8_t kind, struct myco_buf *payload)
@@ -92,14 +96,18 @@ static uint32_t count_batch_records(
     const struct myco__log *log = &shard->log;
     uint32_t record_count = 0;
     *size = 0;
-    if (member->unacked_count == MYCO__UNACKED_MESSAGES_MAX) return 0;
+    if (MYCO_AT_LIMIT(REPLICATION_WINDOW_MESSAGES, member->unacked_count)) return 0;
     for (; index + record_count < log->count; record_count++) {
         size_t record_size = 4 + myco__log_at(log, index + record_count)->size;
         /* With nothing in flight, the first record is sent regardless of its size. */
         bool first = record_count == 0 && member->unacked_count == 0;
-        if (!first && member->unacked_size + *size + record_size > MYCO__WINDOW_SIZE) break;
-        if (record_count > 0 && *size + record_size > MYCO__APPEND_SIZE_MAX) break;
-        if (member->unacked_records + record_count == MYCO__UNACKED_RECORDS_MAX) break;
+        if (!first &&
+            MYCO_OVER_LIMIT(REPLICATION_WINDOW_BYTES, member->unacked_size + *size + record_size))
+            break;
+        if (record_count > 0 && MYCO_OVER_LIMIT(REPLICATION_MESSAGE_BYTES, *size + record_size))
+            break;
+        if (MYCO_AT_LIMIT(REPLICATION_WINDOW_RECORDS, member->unacked_records + record_count))
+            break;
         *size += record_size;
     }
     return record_count;

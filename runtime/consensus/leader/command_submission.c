@@ -2,6 +2,7 @@
  * command_submission.h. */
 #include "consensus/leader/command_submission.h"
 
+#include "base/internal_limits.h"
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
@@ -12,7 +13,10 @@
 #define COMMAND_TICK_INTERVAL_MS 50
 #define RESEND_MS                250 /* A command that is not committed by then is sent again. */
 /* Commands that wait for the JOIN leave this part of the window free for its attempts. */
-#define JOIN_RESERVE 64
+#define JOIN_RESERVE (MYCO_LIMIT(PENDING_COMMANDS) / 16 + 1)
+
+_Static_assert(MYCO_DEFAULT_LIMIT_PENDING_COMMANDS < MYCO_COMMANDS_IN_FLIGHT_PER_NODE_MAX,
+    "the replicated state must be able to deduplicate all pending commands");
 
 struct pending_command {
     struct myco_list link;
@@ -197,7 +201,8 @@ int myco_commands_submit(struct myco_commands *commands, uint8_t kind, struct my
             ? commands->sequence + 1
             : MYCO_CONTAINER(commands->pending.next, struct pending_command, link)->sequence;
     uint64_t reserve = awaits_join(commands, kind) ? JOIN_RESERVE : 0;
-    if (commands->sequence + 1 - oldest + reserve >= MYCO_COMMANDS_PENDING_MAX || body->failed) {
+    if (MYCO_AT_LIMIT(PENDING_COMMANDS, commands->sequence + 1 - oldest + reserve) ||
+        body->failed) {
         myco_buf_free(body);
         return MYCO_EFULL;
     }

@@ -7,9 +7,6 @@
 #include "consensus/raft/log.h"
 #include "consensus/state/state.h"
 
-/* A command fails with EFULL if its sequence is this far ahead of the oldest pending one. */
-#define MYCO_COMMANDS_PENDING_MAX (MYCO_COMMANDS_IN_FLIGHT_PER_NODE_MAX - 1)
-
 struct myco_commands;
 /* Receives the result of applying the command, or else the status ETIMEDOUT (no leader received
  * it), EUNKNOWN (it timed out, but may still be applied) or ECLOSED. */

@@ -3,12 +3,12 @@
 
 #include "base/array.h"
 #include "base/hash.h"
+#include "base/internal_limits.h"
 #include "consensus/leader/controller.h"
 #include "consensus/state/policy_msgpack.h"
 
 #define NODOSUM_ELECTION       "nodosum" /* The election that the Raft leader holds. */
 #define LISTED_LEADERSHIPS_MAX 256 /* Above this, the policy's input has only counts, no lists. */
-#define EVALUATIONS_PER_ROUND  64  /* Limits how long one controller run blocks the event loop. */
 
 static void propose_grant(struct myco_controller *controller,
     const struct myco_election_record *election, const char *name, uint64_t node)
@@ -240,10 +240,10 @@ static bool fill_vacant_elections(
         if (!myco__controller_is_holder_gone(controller, election)) continue;
         if (!election->holder && !election->candidate_count) continue;
         if (strcmp(election->name, NODOSUM_ELECTION) == 0) continue;
-        if (*evaluations >= EVALUATIONS_PER_ROUND ||
+        if (MYCO_AT_LIMIT(ELECTIONS_PER_ROUND, *evaluations) ||
             should_wait_for_candidates(controller, election)) {
             *deferred = true;
-            if (*evaluations >= EVALUATIONS_PER_ROUND) break;
+            if (MYCO_AT_LIMIT(ELECTIONS_PER_ROUND, *evaluations)) break;
             continue;
         }
         ++*evaluations;
@@ -262,7 +262,7 @@ static bool rebalance_leaderships(struct myco_controller *controller, uint32_t *
         if (!election->holder || strcmp(election->name, NODOSUM_ELECTION) == 0) continue;
         if (election->candidate_count == 1 && election->candidate_ids[0] == election->holder)
             continue;
-        if (*evaluations >= EVALUATIONS_PER_ROUND) return false;
+        if (MYCO_AT_LIMIT(ELECTIONS_PER_ROUND, *evaluations)) return false;
         ++*evaluations;
         if (propose_election_winner(controller, election)) return true;
     }

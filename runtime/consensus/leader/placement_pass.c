@@ -2,11 +2,11 @@
  * starts a pass over all septa, which may take many controller iterations. placement.c places each
  * septum. */
 #include "base/hash.h"
+#include "base/internal_limits.h"
 #include "base/numbers.h"
 #include "consensus/leader/controller.h"
 
 #define REJOIN_WAIT_MS    2000 /* Time allowed for a restarted member to commit its JOIN. */
-#define SHARDS_PER_ROUND  1024 /* Placed shards re-evaluated per controller iteration. */
 #define SHARDS_PER_SEPTUM 32 /* A septum counts as at least this many, as the policy must start. */
 #define CAPACITY_DELAY_MS 1000 /* The delay before placement reacts to a change of free space. */
 
@@ -149,7 +149,7 @@ bool myco__controller_place_shards(struct myco_controller *controller)
         const struct myco_septum_record *septum = state->septa[i];
         bool placed = !needs_placement(controller, septum);
         if ((awaiting_members || i < controller->septa_placed) && placed) continue;
-        if (evaluated_shards >= SHARDS_PER_ROUND) {
+        if (MYCO_AT_LIMIT(PLACED_SHARDS_PER_ROUND, evaluated_shards)) {
             controller->idle_rounds = 0; /* Makes the next round run and continue this scan. */
             return false;
         }

@@ -1,11 +1,11 @@
 /* Maintains the replica sets of shards: replaces dead primaries, removes surplus replicas, and
  * resets cache shards that have lost all their replicas. */
+#include "base/internal_limits.h"
 #include "consensus/leader/controller.h"
 #include "consensus/state/replica_sets.h"
 
-#define COMMAND_CHANGES_MAX 512   /* The most replica set changes in one command. */
-#define CACHE_DEAD_MS       5000  /* A cache shard is reset if its replicas are dead this long. */
-#define CACHE_DISK_MS       30000 /* The wait for a cache on disk, whose node may restart. */
+#define CACHE_DEAD_MS 5000  /* A cache shard is reset if its replicas are dead this long. */
+#define CACHE_DISK_MS 30000 /* The wait for a cache on disk, whose node may restart. */
 
 static bool can_become_primary(
     const struct myco_controller *controller, const struct myco_shard_record *shard, uint64_t node)
@@ -173,7 +173,7 @@ bool myco__controller_repair_replica_sets(struct myco_controller *controller)
     if (!controller->summary.has_surplus_replica && !any_primary_gone(controller)) return false;
     controller->full_shard_scan_count++;
     MYCO_STATE_EACH_SHARD (at, state) {
-        if (change_count == COMMAND_CHANGES_MAX) break;
+        if (MYCO_AT_LIMIT(SHARDS_PER_COMMAND, change_count)) break;
         enum set_action action = plan_set_change(controller, at.septum, at.index, &body);
         change_count += action != ACTION_KEEP;
         reset_count += action == ACTION_RESET;

@@ -3,6 +3,7 @@
  * message. */
 #include "consensus/raft/internal.h"
 
+#include "base/internal_limits.h"
 #include "base/mem.h"
 
 void myco__raft_clear_pending_commands(struct myco_raft_log *log)
@@ -74,7 +75,7 @@ static void apply_committed(struct myco_raft_log *log)
 {
     const struct myco__raft_entry *entry;
     bool from_tail;
-    for (unsigned count = 0; count < MYCO__RAFT_APPLY_ENTRIES_MAX; count++) {
+    for (unsigned count = 0; !MYCO_AT_LIMIT(RAFT_APPLIES_PER_STEP, count); count++) {
         if ((entry = next_entry(log, &from_tail)) == NULL) return;
         log->applied++;
         log->applied_term = entry->term;

@@ -32,15 +32,10 @@
 _Static_assert(RAFT_VERSION_MAJOR == 0 && RAFT_VERSION_MINOR == 22, "written for libraft 0.22");
 
 #define MYCO__RAFT_COMMAND_SIZE_MAX       (1u << 20)
-#define MYCO__RAFT_PENDING_COUNT_MAX      1024        /* Uncommitted entries on a leader. */
 #define MYCO__RAFT_PENDING_SIZE_MAX       (16u << 20) /* Bytes of a leader's uncommitted entries. */
-#define MYCO__RAFT_INFLIGHT_ENTRIES_MAX   128         /* Unacknowledged entries per follower. */
-#define MYCO__RAFT_APPEND_SIZE_MAX        (1u << 20)  /* Per message. One entry may be larger. */
-#define MYCO__RAFT_SEGMENT_SIZE_MAX       (4u << 20)
 #define MYCO__RAFT_SERVERS_MAX            32
 #define MYCO__RAFT_PATH_MAX               192
 #define MYCO__RAFT_ADDRESS_SIZE           17          /* An ID in hexadecimal, for libraft. */
-#define MYCO__RAFT_APPLY_ENTRIES_MAX      1024        /* Entries applied per loop iteration. */
 #define MYCO__RAFT_SNAPSHOT_TRIGGER_BYTES (32u << 20) /* Log bytes that trigger a snapshot. */
 #define MYCO__RAFT_LOG_KEPT_BEFORE_SNAPSHOT_BYTES_MAX                                              \
     (8u << 20) /* Log bytes kept from before a snapshot. */

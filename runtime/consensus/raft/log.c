@@ -4,12 +4,11 @@
 #include <stdio.h>
 
 #include "base/array.h"
+#include "base/internal_limits.h"
 #include "base/numbers.h"
 
-#define DEFAULT_ELECTION_MS        100
-#define DEFAULT_HEARTBEAT_MS       50
-#define SNAPSHOT_THRESHOLD_ENTRIES 1024
-#define SNAPSHOT_TRAILING_ENTRIES  256
+#define DEFAULT_ELECTION_MS  100
+#define DEFAULT_HEARTBEAT_MS 50
 
 int myco__raft_apply_options(
     struct myco_raft_log *log, const struct myco_raft_log_options *options, struct myco_err *err)
@@ -21,9 +20,9 @@ int myco__raft_apply_options(
     log->backoff.base_ms = log->election_ms;
     log->heartbeat_ms = or_default_u32(options->heartbeat_ms, DEFAULT_HEARTBEAT_MS);
     log->snapshot_threshold =
-        or_default_u32(options->snapshot_threshold, SNAPSHOT_THRESHOLD_ENTRIES);
-    log->snapshot_trailing =
-        or_default_u32(options->retained_trailing_entries, SNAPSHOT_TRAILING_ENTRIES);
+        or_default_u32(options->snapshot_threshold, MYCO_LIMIT(RAFT_ENTRIES_PER_SNAPSHOT));
+    log->snapshot_trailing = or_default_u32(
+        options->retained_trailing_entries, MYCO_LIMIT(RAFT_ENTRIES_PER_SNAPSHOT) / 4);
     log->cache.first = 1;
     myco_list_init(&log->pending_ios);
     const char *dir = options->dir != NULL ? options->dir : "consensus";
@@ -164,7 +163,8 @@ static bool is_uncommitted_log_full(struct myco_raft_log *log, size_t extra_byte
     uint64_t pending_count = raft_last_index(&log->raft) - commit_index + log->batch_count;
     uint64_t bytes =
         myco__raft_cache_bytes_after(&log->cache, commit_index) + log->batch_size + extra_bytes;
-    return pending_count >= MYCO__RAFT_PENDING_COUNT_MAX || bytes > MYCO__RAFT_PENDING_SIZE_MAX;
+    return MYCO_AT_LIMIT(RAFT_UNCOMMITTED_ENTRIES, pending_count) ||
+           bytes > MYCO__RAFT_PENDING_SIZE_MAX;
 }
 
 int myco_raft_log_submit(struct myco_raft_log *log, struct myco_slice command)

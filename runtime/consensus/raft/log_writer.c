@@ -8,10 +8,10 @@
 
 #include "base/array.h"
 #include "base/fault_injection.h"
+#include "base/internal_limits.h"
 #include "base/mem.h"
 
-#define WRITE_SIZE_MAX (1u << 20) /* Bytes per write, unless a single entry is larger. */
-#define RETRY_DELAY_MS 1000       /* After a temporary error. */
+#define RETRY_DELAY_MS 1000 /* After a temporary error. */
 
 void myco__raft_meta_path(const struct myco_raft_log *log, char path[MYCO__RAFT_PATH_MAX])
 {
@@ -252,7 +252,8 @@ static void write_batch(struct myco_raft_log *log)
     size_t body_bytes = 0;
     for (; index <= last; index++) {
         const struct myco__raft_entry *entry = myco__raft_cache_at(&log->cache, index);
-        if (body_bytes > 0 && body_bytes + entry->body_size > WRITE_SIZE_MAX) break;
+        if (body_bytes > 0 && MYCO_OVER_LIMIT(RAFT_WRITE_BYTES, body_bytes + entry->body_size))
+            break;
         body_bytes += entry->body_size;
         myco__raft_record_write(&io->bytes, index, entry, store->offset);
     }
@@ -278,7 +279,7 @@ void myco__raft_flush_log_to_disk(struct myco_raft_log *log)
     if (myco_timer_active(&store->retry_timer)) return;
     if (store->next_index > myco__raft_cache_last(&log->cache)) return;
     if (!truncate_torn_tail(log)) return;
-    if (store->segment == NULL || store->offset >= MYCO__RAFT_SEGMENT_SIZE_MAX)
+    if (store->segment == NULL || MYCO_AT_LIMIT(RAFT_SEGMENT_BYTES, store->offset))
         myco__raft_roll_segment(log, store->next_index - 1, false);
     else
         write_batch(log);

@@ -9,6 +9,7 @@
  * A crash during installing leaves either the old log or the snapshot (raft/log_reader.c). */
 #include "consensus/raft/internal.h"
 
+#include "base/internal_limits.h"
 #include "base/mem.h"
 #include "env/transport.h"
 
@@ -98,7 +99,8 @@ static bool is_snapshot_due(const struct myco_raft_log *log)
     if (log->applied > log->raft.last_stored) return false;
     if (myco__raft_is_snapshot_damaged(log)) return true;
     if (log->applied == log->snapshot.index) return false;
-    return log->applied - log->snapshot.index >= log->snapshot_threshold ||
+    return MYCO_LIMIT_REACHED(RAFT_ENTRIES_PER_SNAPSHOT,
+               log->applied - log->snapshot.index >= log->snapshot_threshold) ||
            myco__raft_cache_bytes_after(&log->cache, log->snapshot.index) >
                MYCO__RAFT_SNAPSHOT_TRIGGER_BYTES;
 }

@@ -39,6 +39,7 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "base/internal_limits.h"
 #include "base/numbers.h"
 
 #define SLOW_CANDIDACY_DELAY_MS      1000 /* How long a slow node delays its candidacy. */
@@ -166,7 +167,8 @@ static size_t fill_message_with_entries(
         uint64_t index = msg->index + 1 + msg->entry_count;
         const struct myco__raft_entry *entry = myco__raft_cache_at(&log->cache, index);
         if (entry == NULL || index == stop_index) break;
-        if (body_bytes > 0 && body_bytes + entry->body_size > MYCO__RAFT_APPEND_SIZE_MAX) break;
+        if (body_bytes > 0 && MYCO_OVER_LIMIT(RAFT_MESSAGE_BYTES, body_bytes + entry->body_size))
+            break;
         body_bytes += entry->body_size;
         msg->entries[msg->entry_count++] = (struct myco__raft_entry_view){.term = entry->term,
             .type = entry->type,
@@ -179,7 +181,7 @@ static size_t fill_message_with_entries(
 static void send_append(
     struct myco_raft_log *log, uint64_t to, const struct raft_append_entries *args)
 {
-    struct myco__raft_entry_view entries[MYCO__RAFT_INFLIGHT_ENTRIES_MAX];
+    struct myco__raft_entry_view entries[MYCO_DEFAULT_LIMIT_RAFT_UNACKED_ENTRIES];
     struct myco__raft_message msg = {.type = RAFT_APPEND_ENTRIES,
         .term = args->term,
         .index = args->prev_log_index,
@@ -188,7 +190,8 @@ static void send_append(
         .entries = entries};
     size_t entries_left = args->n_entries;
     uint64_t demotion_index = pending_demotion_index(log, to);
-    MYCO_ASSERT(entries_left <= MYCO__RAFT_INFLIGHT_ENTRIES_MAX);
+    if (MYCO_AT_LIMIT(RAFT_UNACKED_ENTRIES, entries_left))
+        MYCO_ASSERT(entries_left == MYCO_LIMIT(RAFT_UNACKED_ENTRIES));
     if (entries_left == 0 && myco__raft_can_skip_heartbeat(log, to)) return;
     do {
         size_t count = fill_message_with_entries(log, &msg, entries_left, demotion_index);
@@ -506,7 +509,7 @@ static void init_raft(struct myco_raft_log *log)
      * early, together with other timers, even if the previous ones were late. */
     raft_set_heartbeat_timeout(raft, log->heartbeat_ms - log->heartbeat_ms / 5);
     raft_set_install_snapshot_timeout(raft, 10000);
-    raft_set_max_inflight_entries(raft, MYCO__RAFT_INFLIGHT_ENTRIES_MAX);
+    raft_set_max_inflight_entries(raft, MYCO_LIMIT(RAFT_UNACKED_ENTRIES));
     raft_set_pre_vote(raft, true);
 }
 

@@ -5,6 +5,7 @@
  * with a list of its own subscribers to try. Entries are forwarded in the same loop iteration, with
  * the age of the last leader contact. When idle, the Raft servers send a keep-alive once a
  * second. */
+#include "base/internal_limits.h"
 #include "consensus/raft/internal.h"
 
 #define LEADER_TAIL_FOLLOWERS_MAX 4
@@ -136,7 +137,8 @@ static void add_entries_to_tail_message(struct myco_raft_log *log, struct myco__
     while (msg->entry_count < MYCO__TAIL_ENTRIES_PER_MESSAGE_MAX) {
         const struct myco__raft_entry *entry = entry_at(log, msg->index + 1 + msg->entry_count);
         if (entry == NULL) return;
-        if (body_bytes > 0 && body_bytes + entry->body_size > MYCO__RAFT_APPEND_SIZE_MAX) return;
+        if (body_bytes > 0 && MYCO_OVER_LIMIT(RAFT_MESSAGE_BYTES, body_bytes + entry->body_size))
+            return;
         body_bytes += entry->body_size;
         msg->entries[msg->entry_count++] = (struct myco__raft_entry_view){.term = entry->term,
             .type = entry->type,

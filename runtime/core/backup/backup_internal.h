@@ -88,8 +88,6 @@ struct upload_report {
     bool is_confirmed_by_leader; /* The leader has confirmed this report's object key. */
 };
 
-#define BACKUP_QUEUED_REPORTS_MAX 256
-
 /* The backup object, shared by several shards, being built for upload (upload_batch.c). */
 struct backup_batch {
     bool in_progress;

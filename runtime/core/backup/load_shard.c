@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/internal_limits.h"
 #include "base/parse_units.h"
 #include "consensus/leader/command_submission.h"
 #include "consensus/leader/placement_space_check.h"
@@ -26,8 +27,6 @@
 #include "store/journal.h"
 #include "store/shard_load.h"
 
-#define READ_PIECE_SIZE        (4u * 1024 * 1024)
-#define PIECES_IN_FLIGHT_MAX   4              /* The limit for all loads on a node together. */
 #define JOURNAL_WINDOW_SIZE    (1024u * 1024) /* Loads wait for the disk after this many bytes. */
 #define SHARD_LOAD_RETRY_MS    500
 #define NO_SPACE_RETRY_MS      2000  /* The retry delay for a septum that did not fit. */
@@ -452,7 +451,7 @@ static void request_piece(struct backup_load *load)
         .load = load,
         .section_index = load->next_section,
         .offset = load->next_offset,
-        .size = bytes_left < READ_PIECE_SIZE ? bytes_left : READ_PIECE_SIZE};
+        .size = MYCO_CAP_AT_LIMIT(BACKUP_PIECE_BYTES, bytes_left)};
     myco_list_append(&load->pieces, &piece->link);
     backup->download_ranges_in_flight++;
     load->next_section += piece->size == bytes_left;
@@ -465,12 +464,13 @@ static void request_pieces(struct core_backup *backup)
 {
     uint64_t now_ms = myco_now_ms(backup->core->env);
     MYCO_LIST_EACH_OF (struct backup_load, load, &backup->shard_loads, link) {
-        if (backup->download_ranges_in_flight >= PIECES_IN_FLIGHT_MAX) return;
+        if (MYCO_AT_LIMIT(BACKUP_PIECES, backup->download_ranges_in_flight)) return;
         if (load->section_count && !load->has_passed_space_check && now_ms >= load->retry_at_ms)
             start_septum_loads_if_fit(load);
         while (load->has_passed_space_check && load->next_section < load->section_count &&
                now_ms >= load->retry_at_ms &&
-               backup->download_ranges_in_flight < PIECES_IN_FLIGHT_MAX && find_replica(load))
+               !MYCO_AT_LIMIT(BACKUP_PIECES, backup->download_ranges_in_flight) &&
+               find_replica(load))
             request_piece(load);
     }
 }

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "base/internal_limits.h"
 #include "core/backup/maintenance.h"
 #include "core/election/election.h"
 #include "core/object_store/manifest_source.h"
@@ -202,7 +203,7 @@ bool backup_manifest_has_object(const struct myco_manifest *manifest, const char
 static void enqueue_report(struct core_backup *backup, uint64_t from, struct upload_report *report)
 {
     struct myco_map *queue = &backup->queued_reports;
-    if (queue->count == BACKUP_QUEUED_REPORTS_MAX && !myco_map_get(queue, from)) return;
+    if (!myco_map_get(queue, from) && MYCO_AT_LIMIT(QUEUED_UPLOAD_REPORTS, queue->count)) return;
     struct upload_report *queued = myco_map_ensure(queue, from, sizeof *queued);
     backup_report_free(queued);
     *queued = *report;

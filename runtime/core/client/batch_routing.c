@@ -2,6 +2,7 @@
  * had no effect, until all have a result or the deadline passes. Each change has its own place in
  * the order of its key's writes, and is settled by itself if its outcome is unknown. */
 #include "base/hash.h"
+#include "base/internal_limits.h"
 #include "core/client/client_internal.h"
 #include "core/client/op.h"
 #include "core/client/write_attempts.h"
@@ -11,7 +12,6 @@
 #include "core/serve/name_binding.h"
 
 #define BATCH_REQUEST_BYTES_MAX (2u * 1024 * 1024) /* A larger change is sent alone. */
-#define REQUEST_ITEMS_MAX       4096u
 
 struct batch_item {
     struct myco_change change; /* Points into batch.bytes. */
@@ -48,7 +48,7 @@ static void send_unsent(struct batch_op *batch, bool is_retry);
 
 static uint32_t request_capacity(uint32_t item_count)
 {
-    return item_count < REQUEST_ITEMS_MAX ? item_count : REQUEST_ITEMS_MAX;
+    return MYCO_CAP_AT_LIMIT(BATCH_REQUEST_ITEMS, item_count);
 }
 
 static void finish_batch(struct batch_op *batch)
@@ -230,7 +230,8 @@ static void send_to_primary_of(struct batch_op *batch, const struct myco_septum_
     size_t request_size = 0;
     bool has_writes = false;
     request->batch = batch;
-    for (uint32_t i = first; i < batch->count && request->item_count < REQUEST_ITEMS_MAX; i++) {
+    for (uint32_t i = first;
+         i < batch->count && !MYCO_AT_LIMIT(BATCH_REQUEST_ITEMS, request->item_count); i++) {
         struct batch_item *item = &batch->items[i];
         if (item->done || item->sent) continue;
         if (septum && septum->shards[item->shard].set.primary != primary) continue;

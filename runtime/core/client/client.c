@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/internal_limits.h"
 #include "core/client/cache_request_builders.h"
 #include "core/client/client_internal.h"
 #include "core/client/local_reads.h"
@@ -18,8 +19,7 @@
 #include "core/serve/value_compression.h"
 #include "core/serve/write_receipts.h"
 
-#define RETRY_INTERVAL_MS      10    /* The interval between attempts. */
-#define OPS_MAX                65536 /* The most operations in flight, and the most waiting ones. */
+#define RETRY_INTERVAL_MS      10        /* The interval between attempts. */
 #define PAUSE_THRESHOLD_NS     500000000 /* A longer gap between checks means the process was paused. */
 #define PROCESS_PAUSE_GRACE_MS 1000
 
@@ -539,7 +539,7 @@ void core_ops_retry(struct myco_core *core)
         bool is_counted = op->waits_for_write && is_limited(op) && op->started_ns < now_ns;
         if (now_ns >= op->deadline_ns)
             on_deadline(op);
-        else if (is_counted && ++waiting_count > OPS_MAX)
+        else if (is_counted && MYCO_OVER_LIMIT(OPERATIONS, ++waiting_count))
             fail_at_limit(op);
         else if (op->state == CORE_OP_WAITING)
             attempt_op(op);
@@ -654,7 +654,7 @@ void core_op_start(struct core_op *op)
     op->hold_count++;
     if (op->is_settling)
         (myco_now_ns(op->core->env) < op->deadline_ns ? attempt_op : on_deadline)(op);
-    else if (op->core->client->sent_requests.count >= OPS_MAX && is_limited(op))
+    else if (MYCO_AT_LIMIT(OPERATIONS, op->core->client->sent_requests.count) && is_limited(op))
         fail_at_limit(op);
     else if (op->key.failed || op->value.failed)
         core_op_fail(op, MYCO_ENOMEM, myco_strerror(MYCO_ENOMEM));

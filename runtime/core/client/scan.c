@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/internal_limits.h"
 #include "core/client/client.h"
 #include "core/client/op.h"
 #include "core/serve/name_binding.h"
@@ -21,7 +22,6 @@
 #define OUTDATED_MESSAGE    "the septum was resharded during the scan: start it again without a cursor"
 #define MALFORMED_MESSAGE   "the reply to a scan is malformed"
 #define DEFAULT_SCAN_LIMIT  1000
-#define SCAN_BYTES_MAX      (4u * 1024 * 1024)
 #define ITEM_OVERHEAD_BYTES 16
 #define QUOTA_SLACK         32 /* A node is asked for 2 × its share of the limit, plus this. */
 
@@ -239,7 +239,8 @@ static void merge_pages(struct scan_state *scan)
     if (scan->mode != PROBE && scan->requests->next)
         qsort(scan->items, scan->count, sizeof *scan->items,
             scan->reverse ? compare_keys_descending : compare_keys);
-    for (; kept_count < scan->count && kept_count < scan->item_limit && bytes < SCAN_BYTES_MAX;
+    for (; kept_count < scan->count && kept_count < scan->item_limit &&
+           !MYCO_AT_LIMIT(SCAN_PAGE_BYTES, bytes);
          kept_count++) {
         const struct myco_scan_item *item = &scan->items[kept_count].item;
         if (scan->has_more && is_beyond(scan, item->key, scan->bound_key)) break;
@@ -358,7 +359,7 @@ static void continue_shard_by_shard_scan(struct scan_state *scan)
     scan->has_more = false;
     skip_unselected_shards(scan);
     if (scan->shard >= scan->shard_count || scan->count >= scan->item_limit ||
-        scan->bytes >= SCAN_BYTES_MAX ||
+        MYCO_AT_LIMIT(SCAN_PAGE_BYTES, scan->bytes) ||
         (scan->waited && myco_now_ns(scan->core->env) > halfway_ns))
         finish_scan(scan);
     else

@@ -1,5 +1,6 @@
 /* Holds commands back until the cluster has formed. Otherwise they would be applied to the empty
  * state, before the INIT command has filled it from the object store. */
+#include "base/internal_limits.h"
 #include "core/common/closing.h"
 #include "core/election/election_internal.h"
 
@@ -50,7 +51,7 @@ void core_submit_when_formed(struct myco_core *core, uint8_t kind, struct myco_b
 {
     MYCO_STARTS(cb, data);
     struct myco_err err;
-    if (core->election->delayed_command_count >= MYCO_COMMANDS_PENDING_MAX &&
+    if (MYCO_AT_LIMIT(PENDING_COMMANDS, core->election->delayed_command_count) &&
         core_check_formed(core, &err)) {
         myco_buf_free(body);
         core_fail_later(core, err.code, err.message, cb, data);

@@ -1,6 +1,7 @@
 /* See uploads.h. */
 #include <stdio.h>
 
+#include "base/internal_limits.h"
 #include "base/parse_units.h"
 #include "core/common/event_log.h"
 #include "core/object_store/same_store_proof.h"
@@ -154,10 +155,10 @@ bool backup_are_uploads_blocked(struct myco_core *core, char *reason, size_t siz
 int core_backup_check_writable(struct myco_core *core, char *reason, size_t size)
 {
     if (backup_are_uploads_blocked(core, reason, size)) return MYCO_EUNAVAILABLE;
-    if (core->uploads->pending_ack_count < BACKUP_PENDING_ACKS_MAX) return 0;
+    if (!MYCO_AT_LIMIT(WRITES_AWAITING_UPLOAD, core->uploads->pending_ack_count)) return 0;
     snprintf(reason, size,
-        "%d writes are waiting for the object store, which is the limit; retry later",
-        BACKUP_PENDING_ACKS_MAX);
+        "%u writes are waiting for the object store, which is the limit; retry later",
+        MYCO_LIMIT(WRITES_AWAITING_UPLOAD));
     return MYCO_EFULL;
 }
 

@@ -23,10 +23,9 @@ enum {
 enum { BACKUP_MSG_TARGET_QUERY = 32, BACKUP_MSG_TARGET_OFFSET };
 
 /* The store counts as unreachable after it has failed continuously for this long. */
-#define BACKUP_UNREACHABLE_MS   2000
-#define BACKUP_PENDING_ACKS_MAX 65536
-#define CORE_MOVE_ANY_SHARD     UINT32_MAX
-#define BACKUP_UNKNOWN_OFFSET   UINT64_MAX
+#define BACKUP_UNREACHABLE_MS 2000
+#define CORE_MOVE_ANY_SHARD   UINT32_MAX
+#define BACKUP_UNKNOWN_OFFSET UINT64_MAX
 
 /* What the manifest contains of one shard, and the uploader's bookkeeping for that shard. */
 struct backup_shard_state {

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/internal_limits.h"
 #include "base/parse_units.h"
 #include "core/bus/bus.h"
 #include "core/client/op.h"
@@ -13,9 +14,8 @@
 #include "core/schedule/schedule.h"
 #include "core/shards/replicas.h"
 
-#define DELIVERY_SIZE_MAX ((size_t)1024 * 1024) /* A larger transaction is sent alone. */
-#define TIMEOUT_MS        5000 /* Exceeds a target shard's own wait for the object store. */
-#define RETRY_MS_MAX      1000
+#define TIMEOUT_MS   5000 /* Exceeds a target shard's own wait for the object store. */
+#define RETRY_MS_MAX 1000
 
 static struct core_outbox_entry *entry_at(const struct myco_list *link)
 {
@@ -111,7 +111,8 @@ static uint32_t count_deliverable(const struct core_lane *lane, uint64_t version
         total_bytes += entry->size;
         if (entry->version > version_max ||
             memcmp(entry->key, first->key, CORE_OUTBOX_PRODUCER_SIZE) != 0 ||
-            (complete_count && (count > lane->window_entries || total_bytes > DELIVERY_SIZE_MAX)))
+            (complete_count && (count > lane->window_entries ||
+                                   MYCO_OVER_LIMIT(OUTBOX_DELIVERY_BYTES, total_bytes))))
             break;
         if (link->next == &lane->entries || entry_at(link->next)->version != entry->version)
             complete_count = count;

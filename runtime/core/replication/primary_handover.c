@@ -12,6 +12,7 @@
  *
  * A new primary restarts a resharding, so during resharding a primary moves only if it must. */
 #include "base/hash.h"
+#include "base/internal_limits.h"
 #include "consensus/leader/command_submission.h"
 #include "core/backup/backup.h"
 #include "core/member/member.h"
@@ -22,9 +23,8 @@
 #include "core/shards/active_replicas.h"
 #include "store/shard_read_lease.h"
 
-#define POLL_MS                    5  /* The polling interval during handovers. */
-#define HANDOVERS_MAX              8  /* Concurrent handovers; few, so each waits one Raft round. */
-#define REPLICAS_PER_HANDOVER      32 /* One more concurrent handover per 32 local replicas. */
+#define POLL_MS                    5   /* The polling interval during handovers. */
+#define REPLICAS_PER_HANDOVER      32  /* One more concurrent handover per 32 local replicas. */
 #define HANDOVERS_ON_FULL_DISK_MAX 512 /* The limit if the disk is full, when writes fail anyway. */
 /* A primary keeps its role at least this long, even if placement prefers another node. That node
  * may have just given up the role for being slow, which gossip has not reported yet. */
@@ -187,7 +187,7 @@ bool core_hand_over_primaries(struct myco_core *core, bool move_all, struct myco
         return move_all && core->joined;
     struct myco_buf body = {0};
     uint32_t sealed_count = 0,
-             sealed_max = HANDOVERS_MAX + core->replicas.count / REPLICAS_PER_HANDOVER;
+             sealed_max = MYCO_LIMIT(HANDOVERS) + core->replicas.count / REPLICAS_PER_HANDOVER;
     uint32_t visited_count = 0;
     bool has_more = false;
     if (core->shards->space.journal_error || core_disk_is_hung(core))
@@ -197,7 +197,7 @@ bool core_hand_over_primaries(struct myco_core *core, bool move_all, struct myco
     CORE_EACH_ACTIVE (replica, core) {
         uint64_t successor = find_successor(core, replica, urgency_of(core, replica, move_all));
         visited_count++;
-        if (!successor || sealed_count == sealed_max) {
+        if (!successor || MYCO_LIMIT_REACHED(HANDOVERS, sealed_count == sealed_max)) {
             has_more |= successor != 0;
             cancel_handover(replica);
             continue;

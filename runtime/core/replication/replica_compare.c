@@ -27,6 +27,7 @@
  * the set is deleted only after a serving primary has confirmed that it has the same records. */
 #include "core/replication/replica_compare.h"
 
+#include "base/internal_limits.h"
 #include "consensus/leader/command_submission.h"
 #include "consensus/leader/lease.h"
 #include "consensus/state/replica_sets.h"
@@ -44,7 +45,6 @@
 /* How long to wait for a connected, joining replica's report. */
 #define JOINING_REPORT_WAIT_MS 2000
 #define SUBMIT_TIMEOUT_MS      5000
-#define SHARDS_PER_COMMAND_MAX 512 /* The most shards in one Raft command. */
 
 static bool is_primary(const struct core_replica *replica)
 {
@@ -361,7 +361,7 @@ static void propose_shard_decision(struct compare_round *round, struct core_comp
     const struct myco_replica_set *set = myco_shard_replica_set(replica->shard);
     if (comparison->proposed_ms && round->now_ms < comparison->proposed_ms + PROPOSE_RETRY_MS)
         return;
-    if (round->change_count == SHARDS_PER_COMMAND_MAX) return;
+    if (MYCO_AT_LIMIT(SHARDS_PER_COMMAND, round->change_count)) return;
     if (decision == INCOMPLETE && !comparison->proposed_ms && core_store_has_newer_backup(replica))
         MYCO_ERROR(replica->core->env->log, "mycel",
             "the backup of a shard is newer than its surviving replicas: run `pulse hypha "
@@ -453,7 +453,7 @@ static void drop_surplus_replicas(struct compare_round *round, struct myco_core 
         const struct myco_shard_record *shard = &septum->shards[replica->index];
         const struct myco_replica_set *set = myco_shard_replica_set(replica->shard);
         uint64_t node = shard->from_store ? 0 : myco_shard_surplus_replica(shard);
-        if (!node || round->change_count == SHARDS_PER_COMMAND_MAX) continue;
+        if (!node || MYCO_AT_LIMIT(SHARDS_PER_COMMAND, round->change_count)) continue;
         round->change_count++;
         myco_command_change_set(&round->changes, MYCO_SET_SHRINK, replica->septum, replica->index,
             set->epoch, set->version, node, 0);

@@ -3,10 +3,9 @@
  *   u8 REQUEST or RESPONSE, then for each shard:
  *   u64 septum, u32 index, u64 epoch of the set, u64 epoch and u64 offset of the last record,
  *   u64 epoch and u64 offset of the last committed record, u8 flags */
+#include "base/internal_limits.h"
 #include "core/replication/replica_compare.h"
 #include "core/replication/replication_internal.h"
-
-#define MESSAGE_SIZE_MAX (64 * 1024)
 
 enum { REQUEST, RESPONSE };
 
@@ -40,7 +39,7 @@ void core_compare_add_request(
     struct myco_core *core = replica->core;
     if (!core_peer_supports(core, node, MYCO_FEATURE_COMPARE_REPLICAS)) return;
     struct myco_buf *out = myco_map_ensure(requests, node, sizeof *out);
-    if (out->size >= MESSAGE_SIZE_MAX) {
+    if (MYCO_AT_LIMIT(COMPARISON_MESSAGE_BYTES, out->size)) {
         core_send(core, node, MYCO_MESSAGE_COMPARE, out);
         *out = (struct myco_buf){0};
     }

@@ -1,10 +1,10 @@
 /* Reserves log offsets in advance for a primary. See consensus/state/offset_reservations.c. */
+#include "base/internal_limits.h"
 #include "consensus/leader/command_submission.h"
 #include "core/replication/replication_internal.h"
 #include "core/shards/active_replicas.h"
 
-#define SUBMIT_TIMEOUT_MS      5000
-#define SHARDS_PER_COMMAND_MAX 512
+#define SUBMIT_TIMEOUT_MS 5000
 
 /* A failure needs no handling: the next tick requests the reservation again. */
 static void on_reservation(const struct myco_command_result *result, void *data)
@@ -22,7 +22,8 @@ void core_reserve_shard_log_offsets(struct myco_core *core)
         uint64_t limit = myco_shard_wanted_offset_limit(replica->shard);
         if (!limit) continue;
         core_activate(replica); /* Keep visiting it until its reservation is submitted. */
-        if (core->replication->reserve_in_flight || shard_count == SHARDS_PER_COMMAND_MAX) continue;
+        if (core->replication->reserve_in_flight || MYCO_AT_LIMIT(SHARDS_PER_COMMAND, shard_count))
+            continue;
         myco_command_reserve_offsets(&body, replica->septum, replica->index,
             myco_shard_replica_set(replica->shard)->epoch, limit);
         shard_count++;

@@ -3,6 +3,7 @@
  * keys, with one request per new shard. A round starts only when the previous one has ended, so the
  * states of a key arrive in order. */
 #include "base/hash.h"
+#include "base/internal_limits.h"
 #include "core/client/op.h"
 #include "core/reshard/reshard_internal.h"
 #include "core/serve/maintenance.h"
@@ -13,10 +14,7 @@
 #include "store/shard_receipts.h"
 #include "store/shard_time.h"
 
-#define ACTIVE_SCANS_MAX  4    /* The most shards of a node that scan their tables at once. */
-#define BUCKETS_PER_BATCH 4096 /* The hash buckets scanned per batch of keys. */
 /* Limits per node. Reaching an IN_FLIGHT limit pauses sending. */
-#define IN_FLIGHT_COUNT_MAX 4096
 #define IN_FLIGHT_BYTES_MAX (2u * 1024 * 1024)
 #define BACKLOG_BYTES_MAX   (16u * 1024 * 1024)
 #define QUEUED_KEY_OVERHEAD 40 /* The memory that a queued key takes beyond its bytes. */
@@ -131,8 +129,9 @@ static bool queue_item(const struct myco_table_item *item, void *data)
 
 static void queue_next_keys_to_send(struct core_sender *sender)
 {
-    for (int i = 0; i < BUCKETS_PER_BATCH && !sender->is_walk_done && !sender->open_count; i++) {
-        if (myco_table_count(sender->queued) >= MYCO_GROUP_MAX ||
+    for (unsigned i = 0; !sender->is_walk_done && !sender->open_count; i++) {
+        if (MYCO_AT_LIMIT(RESHARD_BUCKETS_PER_BATCH, i) ||
+            myco_table_count(sender->queued) >= MYCO_GROUP_MAX ||
             myco_table_bytes(sender->queued) >= CORE_ROUND_SIZE)
             return;
         sender->walk_cursor =
@@ -384,9 +383,9 @@ size_t core_sender_start_round(struct core_sender *sender, const struct myco_sep
     struct core_reshard *reshard = sender->core->reshard;
     struct core_round round = {.sender = sender, .target_septum = target};
     if (sender->in_flight_count || sender->failure_reason || sender->has_lost_round) return 0;
-    if (reshard->request_count >= IN_FLIGHT_COUNT_MAX ||
+    if (MYCO_AT_LIMIT(RESHARD_REQUESTS, reshard->request_count) ||
         reshard->in_flight_bytes >= IN_FLIGHT_BYTES_MAX ||
-        (!sender->queued && reshard->active_scans >= ACTIVE_SCANS_MAX))
+        (!sender->queued && MYCO_AT_LIMIT(RESHARD_SCANS, reshard->active_scans)))
         return 0;
     if (!sender->queued) {
         sender->queued = myco_table_new(sender->core->domain);

@@ -1,4 +1,5 @@
 /* Processes the items that are due on a shard's primary. */
+#include "base/internal_limits.h"
 #include "base/slice.h"
 #include "core/object_store/uploads.h"
 #include "core/schedule/schedule_internal.h"
@@ -11,8 +12,6 @@
 #include "core/stream/stream.h"
 #include "stream/pubsub/bus.h"
 
-#define DUE_BATCH_MAX           256 /* The most due items of a shard that one loop iteration handles. */
-#define FIRINGS_IN_FLIGHT_MAX   1024 /* Due items wait while this many publishes are unconfirmed. */
 #define REJECTION_METRIC_TTL_MS (5 * MYCO_DUE_INDEX_RETRY_MS)
 
 /* A due item whose message is being published, or whose job is being pushed. */
@@ -57,7 +56,7 @@ static void on_item_fired(int status, void *data)
     struct myco_timed_record timed_record;
     struct core_replica *replica;
     myco_list_remove(&firing->link);
-    if (core->scheduler->firing_count-- == FIRINGS_IN_FLIGHT_MAX)
+    if (MYCO_AT_LIMIT(FIRINGS, core->scheduler->firing_count--))
         myco_timer_start(&core->scheduler->due_timer, 0, 0);
     if (status == 0 && core_serve_acquire(core, firing->septum, firing->shard, &replica) == 0 &&
         core_timed_read_latest(replica, key, &item, &timed_record) &&
@@ -245,15 +244,17 @@ static void process_due_items(struct myco_core *core, struct core_replica *repli
 {
     const struct myco_due_index_item *due_item;
     uint64_t now_ms = core_expiry_now(replica);
-    for (unsigned done = 0;
-         done < DUE_BATCH_MAX && core->scheduler->firing_count < FIRINGS_IN_FLIGHT_MAX; done++) {
+    for (unsigned done = 0; !MYCO_AT_LIMIT(DUE_ITEMS_PER_STEP, done) &&
+                            !MYCO_AT_LIMIT(FIRINGS, core->scheduler->firing_count);
+         done++) {
         if (!(due_item = myco_due_index_pop_due(replica->due_index->items, now_ms))) break;
         process_due_item(replica, due_item);
     }
-    myco_job_queues_advance(core_timed_queues(replica), myco_elapsed_ms(core->env), DUE_BATCH_MAX);
+    myco_job_queues_advance(
+        core_timed_queues(replica), myco_elapsed_ms(core->env), MYCO_LIMIT(DUE_ITEMS_PER_STEP));
     core_timed_announce_soon(replica);
     /* If too many publishes are in flight, on_item_fired() restarts the timer instead. */
-    if (core->scheduler->firing_count < FIRINGS_IN_FLIGHT_MAX) core_timed_arm_timer(replica);
+    if (!MYCO_AT_LIMIT(FIRINGS, core->scheduler->firing_count)) core_timed_arm_timer(replica);
 }
 
 void core_timed_tick(struct myco_core *core)

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/internal_limits.h"
 #include "base/system_files.h"
 #include "core/common/publish.h"
 #include "core/schedule/schedule_internal.h"
@@ -11,10 +12,8 @@
 #include "core/shards/replicas.h"
 #include "stream/pubsub/bus.h"
 
-#define STAMP_COUNTER_BITS     20
-#define INDEX_BUCKETS_PER_STEP 512  /* Buckets indexed by due time per loop iteration. */
-#define FREE_ENTRIES_PER_STEP  2048 /* Due-time index entries freed per loop iteration. */
-#define ANNOUNCEMENTS_PER_STEP 256  /* The messages to workers per shard and loop iteration. */
+#define STAMP_COUNTER_BITS    20
+#define FREE_ENTRIES_PER_STEP 2048 /* Due-time index entries freed per loop iteration. */
 
 /* A large, unused index of items by due time. It is freed a few entries at a time. */
 struct retired_due_index {
@@ -92,7 +91,7 @@ static void build_due_index_step(void *data)
     do {
         due_index->load_cursor = myco_table_scan_bucket(
             myco_shard_table(replica->shard), due_index->load_cursor, add_to_due_index, replica);
-    } while (due_index->load_cursor && ++bucket_count < INDEX_BUCKETS_PER_STEP);
+    } while (due_index->load_cursor && !MYCO_AT_LIMIT(DUE_INDEX_BUCKETS_PER_STEP, ++bucket_count));
     due_index->is_scanned = !due_index->load_cursor;
     if (!due_index->is_scanned) {
         myco_defer(replica->core->env, &due_index->build_step_task, build_due_index_step, replica);
@@ -213,9 +212,9 @@ static void announce_jobs(void *data)
 {
     struct core_replica *replica = data;
     char subject[MYCO_SUBJECT_SIZE_MAX + 1];
-    for (uint32_t budget = ANNOUNCEMENTS_PER_STEP, count;
+    for (uint32_t budget = MYCO_LIMIT(JOB_ANNOUNCEMENTS_PER_STEP), count;
          replica->due_index && is_loaded(replica);) {
-        if (!budget) {
+        if (MYCO_LIMIT_REACHED(JOB_ANNOUNCEMENTS_PER_STEP, !budget)) {
             core_timed_announce_soon(replica);
             return;
         }

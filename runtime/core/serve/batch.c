@@ -2,6 +2,7 @@
  * independently, and the response is sent when the last one has finished. */
 #include <string.h>
 
+#include "base/internal_limits.h"
 #include "core/serve/atomic_update.h"
 #include "core/serve/batch_codec.h"
 #include "core/serve/direct_reads.h"
@@ -11,8 +12,6 @@
 #include "core/serve/write_receipts.h"
 #include "core/shards/replicas.h"
 #include "store/container.h"
-
-#define REPLY_SIZE_MAX (8u * 1024 * 1024) /* The client resends gets that do not fit. */
 
 struct batch_result {
     struct myco_result result; /* result.message is NULL or points to `owned_message`. */
@@ -78,14 +77,16 @@ static int serve_get(struct core_batch *batch, const struct myco_septum_record *
     if (!core_limits_find(batch->core, replica, key, &item)) return MYCO_ENOTFOUND;
     size_t value_size;
     if (core_is_paged_string(&item) && batch->reply_size &&
-        batch->reply_size + myco_container_string_length(item.container) > REPLY_SIZE_MAX)
+        MYCO_OVER_LIMIT(
+            BATCH_REPLY_BYTES, batch->reply_size + myco_container_string_length(item.container)))
         return MYCO_EFULL;
     if (core_flatten_paged_string(&item, scratch)) return MYCO_ENOMEM;
     if (item.container) result->message = core_wrong_type_message(item.container);
     if (item.container) return MYCO_EINVAL;
     int rc = core_uncompressed_size(&septum->options, item.value, &value_size);
     if (rc) return rc;
-    if (batch->reply_size && batch->reply_size + value_size > REPLY_SIZE_MAX) return MYCO_EFULL;
+    if (batch->reply_size && MYCO_OVER_LIMIT(BATCH_REPLY_BYTES, batch->reply_size + value_size))
+        return MYCO_EFULL;
     rc = core_decompress_value(&septum->options, item.value, scratch, &result->value);
     if (rc) return rc;
     result->version = item.version;
@@ -112,7 +113,8 @@ static bool reserve_reply_space(struct core_batch *batch, const struct myco_sept
         size = (size_t)myco_container_string_length(item.container);
     else if (item.container || core_uncompressed_size(&septum->options, item.value, &size))
         return true; /* The get will fail. */
-    if (batch->reply_size && batch->reply_size + size > REPLY_SIZE_MAX) return false;
+    if (batch->reply_size && MYCO_OVER_LIMIT(BATCH_REPLY_BYTES, batch->reply_size + size))
+        return false;
     batch->reply_size += size;
     return true;
 }

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "base/internal_limits.h"
 #include "core/serve/serve.h"
 #include "core/serve/table_scan.h"
 #include "core/serve/value_compression.h"
@@ -10,7 +11,6 @@
 #include "store/container.h"
 
 #define PAGE_BYTES_MIN      4096 /* Reserved at first, to save reallocations. */
-#define PAGE_BYTES_MAX      (512u * 1024)
 #define PAGE_HEADER_SIZE    5
 #define SCAN_FLAG_KEYS_ONLY 0x100 /* A query flag, in addition to the CORE_SCAN_ ones. */
 
@@ -51,7 +51,8 @@ static bool add_to_page(
     if (!(flags & SCAN_FLAG_KEYS_ONLY) && core_is_paged_string(item))
         value_size = (size_t)myco_container_string_length(item->container);
     if (rc) return set_reply_error(reply, rc);
-    if (reply->count && page->size + item->key.size + value_size > PAGE_BYTES_MAX) return false;
+    if (reply->count && MYCO_OVER_LIMIT(SCAN_REPLY_BYTES, page->size + item->key.size + value_size))
+        return false;
     begin_page(page);
     myco_buf_slice(page, item->key);
     if (flags & SCAN_FLAG_KEYS_ONLY)

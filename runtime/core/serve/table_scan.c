@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "base/internal_limits.h"
 #include "core/serve/expiry_barrier.h"
 #include "core/serve/key_selection.h"
 #include "core/serve/maintenance.h"
@@ -10,9 +11,8 @@
 #include "store/hash_expiry.h"
 #include "store/table_ordered_index.h"
 
-#define STEP_BUDGET         ((size_t)1024 * MYCO_ORDER_BUILD_COST) /* About 0.5 ms of scanning. */
+#define STEP_BUDGET         ((size_t)MYCO_LIMIT(SCAN_KEYS_PER_STEP) * MYCO_ORDER_BUILD_COST)
 #define SCAN_BASE_COST      (STEP_BUDGET / 64) /* The budget that even an empty scan uses up. */
-#define WAITING_SCANS_MAX   256
 #define EXTRA_SELECTED_KEYS 1024 /* Spare keys selected, in case some are expired or skipped. */
 
 /* The state of one step of a scan. The arrays have an element for each shard of the septum. */
@@ -256,7 +256,8 @@ static void run_scans(void *data)
         struct core_scan *pass = MYCO_CONTAINER(state->table_scans.next, struct core_scan, link);
         uint64_t token_id = pass->token_id;
         const struct core_token *token = myco_map_get(&core->serve->pending_requests, token_id);
-        if (token->on_result && !advance_scan(pass, &budget)) {
+        if (token->on_result &&
+            MYCO_LIMIT_REACHED(SCAN_KEYS_PER_STEP, !advance_scan(pass, &budget))) {
             if (pass->selection) break; /* Only one scan at a time may buffer keys. */
             myco_list_remove(&pass->link);
             myco_list_append(&state->table_scans, &pass->link);
@@ -272,7 +273,8 @@ static void run_scans(void *data)
 
 bool core_needs_incremental_scan(const struct core_replica *replica)
 {
-    return myco_table_count(myco_shard_table(replica->shard)) > CORE_SINGLE_STEP_SCAN_KEYS;
+    return MYCO_OVER_LIMIT(
+        SINGLE_STEP_SCAN_KEYS, myco_table_count(myco_shard_table(replica->shard)));
 }
 
 /* Starts a scan. Its first step runs in this call only if no other scan is queued, so that a burst
@@ -284,7 +286,7 @@ int core_table_scan_start(
     struct core_table_maintenance *maintenance = &core->serve->maintenance;
     if (!query->shard_indexes.size) myco_buf_u16(&query->shard_indexes, (uint16_t)replica->index);
     bool failed = query->shard_indexes.failed || myco_key_range_failed(&query->range);
-    if (failed || maintenance->table_scan_count >= WAITING_SCANS_MAX) {
+    if (failed || MYCO_AT_LIMIT(WAITING_SCANS, maintenance->table_scan_count)) {
         query_free(query);
         return failed ? MYCO_ENOMEM : MYCO_EFULL;
     }

@@ -7,8 +7,6 @@
 #include "core/common/context.h"
 #include "store/key_range.h"
 
-#define CORE_SINGLE_STEP_SCAN_KEYS 2048 /* A scan reads up to this many keys without yielding. */
-
 struct core_scan;
 
 struct core_scan_query {

@@ -11,6 +11,7 @@
  * page before a planned change of primary, and before its own position leaves the replicas' logs. */
 #include <string.h>
 
+#include "base/internal_limits.h"
 #include "base/slice.h"
 #include "core/serve/maintenance.h"
 #include "core/serve/name_binding.h"
@@ -25,7 +26,6 @@
 
 #define PARKED_WATCHES_MAX     65536u
 #define PAGE_SIZE_MAX          (256u * 1024)
-#define PAGE_EVENTS_MAX        2048u
 #define WAIT_MS_MAX            60000u
 #define VALUE_WATCHER_GRACE_MS 60000u /* How long a watcher may take to request its next page. */
 #define FAILOVER_GRACE_MS      5000u  /* How long watchers may take to find a new primary. */
@@ -115,9 +115,9 @@ static bool add_write_to_watch_page(
     if (is_patched) page->status = find_patched_item(page, write->key, offset, &item);
     if (page->status) return false;
     if (is_patched) value_size = (size_t)myco_container_string_length(item.container);
-    page->is_full =
-        is_wanted && page->event_count && !is_same_record &&
-        (page->event_count >= PAGE_EVENTS_MAX || page->out->size + value_size > PAGE_SIZE_MAX);
+    page->is_full = is_wanted && page->event_count && !is_same_record &&
+                    (MYCO_AT_LIMIT(WATCH_PAGE_EVENTS, page->event_count) ||
+                        page->out->size + value_size > PAGE_SIZE_MAX);
     if (page->is_full) { /* The position may already be this record's, after another key's write. */
         page->epoch = page->event_epoch;
         page->offset = page->event_offset;

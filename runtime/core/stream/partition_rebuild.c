@@ -2,6 +2,7 @@
  * The replica keeps committing meanwhile, so both phases also apply new commits. */
 #include "core/stream/partition_rebuild.h"
 
+#include "base/internal_limits.h"
 #include "core/serve/table_scan.h"
 #include "core/stream/delete_and_purge.h"
 #include "core/stream/erasure.h"
@@ -9,7 +10,6 @@
 #include "core/stream/removed_ids.h"
 #include "core/stream/segments.h"
 
-#define READS_PER_STEP        4096 /* Buckets or messages per event-loop iteration. */
 #define RECORD_BYTES_PER_STEP (64u * 1024)
 
 struct core_partition_rebuild_state {
@@ -112,9 +112,10 @@ static bool advance_rebuild(struct core_partition *partition, uint64_t budget)
 static void run_rebuild_step(void *data)
 {
     struct core_partition *partition = data;
-    uint64_t read_budget = READS_PER_STEP + partition->rebuild->commits_since_step;
+    uint64_t read_budget =
+        MYCO_LIMIT(REBUILD_READS_PER_STEP) + partition->rebuild->commits_since_step;
     partition->rebuild->commits_since_step = 0;
-    if (!advance_rebuild(partition, read_budget))
+    if (MYCO_LIMIT_REACHED(REBUILD_READS_PER_STEP, !advance_rebuild(partition, read_budget)))
         myco_defer(
             partition->replica->core->env, &partition->rebuild->step, run_rebuild_step, partition);
 }

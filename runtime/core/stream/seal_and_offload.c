@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/internal_limits.h"
 #include "core/object_store/uploads.h"
 #include "core/shards/active_replicas.h"
 #include "core/stream/delete_and_purge.h"
@@ -18,9 +19,8 @@
 #define ALLOWANCE_DIVISOR       (32 * MYCO_SEPTA_MAX)
 #define UNSEALED_BYTES_MAX      ((uint64_t)32 << 20)
 #define UNSEALED_BYTES_DIVISOR  16
-#define NODE_UNWRITTEN_MAX      64 /* Like UNWRITTEN_SEGMENTS_MAX, for all partitions together. */
+#define NODE_UNWRITTEN_MAX      64 /* Segments of all partitions that wait for the disk. */
 #define ACTIVATE_INTERVAL_MS    10000
-#define UNWRITTEN_SEGMENTS_MAX  4    /* The most segments of a partition that wait for the disk. */
 #define OFFLOAD_CANDIDATES_MAX  8    /* The most segments of a partition that are verified ahead. */
 #define SEGMENT_DROP_WRITES_MAX 4096 /* Writes per log record, unless one segment needs more. */
 
@@ -97,7 +97,7 @@ static bool has_node_unwritten_backlog(const struct myco_core *core)
 
 static bool has_unwritten_backlog(const struct core_partition *partition)
 {
-    return core_segments_count(partition, CORE_UNWRITTEN) >= UNWRITTEN_SEGMENTS_MAX ||
+    return MYCO_AT_LIMIT(UNWRITTEN_SEGMENTS, core_segments_count(partition, CORE_UNWRITTEN)) ||
            has_node_unwritten_backlog(partition->replica->core);
 }
 

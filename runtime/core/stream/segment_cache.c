@@ -6,17 +6,14 @@
 #include "base/assert.h"
 #include "base/backoff.h"
 #include "base/fixed_sizeof.h"
+#include "base/internal_limits.h"
 #include "core/object_store/uploads.h"
 #include "core/shards/active_replicas.h"
 #include "core/stream/segments.h"
 #include "object/object.h"
 #include "stream/segment_file.h"
 
-/* The cache is trimmed to one of these sizes after reading a file or a stored object. */
-#define FILE_CACHE_BYTES          ((size_t)16 << 20)
-#define OBJECT_CACHE_BYTES        ((size_t)32 << 20)
 #define IDLE_EVICTION_MS          10000
-#define FILE_READS_IN_FLIGHT_MAX  8 /* The most file reads in flight on a node. */
 #define STORE_READS_IN_FLIGHT_MAX 4
 #define READ_AHEAD_BYTES          (256u * 1024)
 #define SEQUENTIAL_READ_GAP_BYTES (64u * 1024) /* Reads closer than this count as sequential. */
@@ -94,8 +91,9 @@ static void touch_extent(struct core_segment_cache *cache, struct cached_extent 
 static void insert_extent(struct cached_extent *extent)
 {
     struct core_segment_cache *cache = &extent->io.core->streams->storage.cache;
-    size_t limit_bytes = extent->is_from_store ? OBJECT_CACHE_BYTES : FILE_CACHE_BYTES;
-    while (cache->bytes && cache->bytes + extent_memory(extent) > limit_bytes)
+    size_t limit_bytes = (size_t)MYCO_LIMIT(SEGMENT_CACHE_BYTES) * (extent->is_from_store ? 2 : 1);
+    while (cache->bytes && MYCO_LIMIT_REACHED(SEGMENT_CACHE_BYTES,
+                               cache->bytes + extent_memory(extent) > limit_bytes))
         drop_extent(MYCO_CONTAINER(cache->extents.next, struct cached_extent, io.link));
     cache->bytes += extent_memory(extent);
     extent->is_loading = false;
@@ -263,8 +261,8 @@ static void load_frame(
     unsigned failure_count = failed ? failed->failure_count : 0;
     char path[CORE_SEGMENT_PATH_SIZE];
     if (core->streams->is_stopped || (record->is_offloaded && !store)) return;
-    if (cache->reads_in_flight[record->is_offloaded] >=
-        (record->is_offloaded ? STORE_READS_IN_FLIGHT_MAX : FILE_READS_IN_FLIGHT_MAX)) {
+    if (record->is_offloaded ? cache->reads_in_flight[1] >= STORE_READS_IN_FLIGHT_MAX
+                             : MYCO_AT_LIMIT(SEGMENT_FILE_READS, cache->reads_in_flight[0])) {
         cache->has_waiting_reads = true;
         return;
     }

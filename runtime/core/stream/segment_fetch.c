@@ -16,6 +16,7 @@
  *     reply     u8 2 │ u64 request ID │ u32 status │ the file */
 #include <stdio.h>
 
+#include "base/internal_limits.h"
 #include "base/parse_units.h"
 #include "core/member/member.h"
 #include "core/object_store/same_store_proof.h"
@@ -24,17 +25,16 @@
 #include "object/object.h"
 #include "stream/segment_file.h"
 
-#define FILE_SIZE_MAX             (MYCO_MESSAGE_SIZE_MAX - 64)
-#define CONCURRENT_PEER_READS_MAX 4 /* Files that a node reads for its peers at a time. */
-#define TIMEOUT_MS                10000
-#define BYTES_PER_MS_MIN          64 /* The slowest transfer rate that the timeout allows for. */
-#define RATE_LIMIT_BURST_MS       500
-#define FETCH_RETRY_DELAY_MS      1000
-#define FAILURES_UNTIL_LOST       3
-#define LOST_SEGMENT_RETRY_MS     30000
-#define SEGMENTS_PER_STEP_MAX     64 /* The most segments examined per event-loop step. */
-#define NEW_PEER_RETRIES_MS       5000 /* For this long after a peer connects, retries are not slow. */
-#define DAMAGED_COPIES_MAX        8
+#define FILE_SIZE_MAX         (MYCO_MESSAGE_SIZE_MAX - 64)
+#define TIMEOUT_MS            10000
+#define BYTES_PER_MS_MIN      64 /* The slowest transfer rate that the timeout allows for. */
+#define RATE_LIMIT_BURST_MS   500
+#define FETCH_RETRY_DELAY_MS  1000
+#define FAILURES_UNTIL_LOST   3
+#define LOST_SEGMENT_RETRY_MS 30000
+#define SEGMENTS_PER_STEP_MAX 64   /* The most segments examined per event-loop step. */
+#define NEW_PEER_RETRIES_MS   5000 /* For this long after a peer connects, retries are not slow. */
+#define DAMAGED_COPIES_MAX    8
 
 struct predecessor {
     uint64_t node;
@@ -498,7 +498,7 @@ static void serve_request(
     char name[MYCO_SEGMENT_NAME_SIZE], path[CORE_SEGMENT_PATH_SIZE];
     myco_read_str(in, name, sizeof name);
     if (!myco_read_done(in)) return;
-    if (core->streams->storage.fetcher.peer_reads == CONCURRENT_PEER_READS_MAX) {
+    if (MYCO_AT_LIMIT(SEGMENT_READS_FOR_PEERS, core->streams->storage.fetcher.peer_reads)) {
         send_reply(core, peer, request_id, MYCO_EBUSY, NULL);
         return;
     }

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/internal_limits.h"
 #include "base/parse_units.h"
 #include "core/shards/active_replicas.h"
 #include "core/stream/segments.h"
@@ -14,7 +15,6 @@
 #include "stream/segment_file.h"
 
 #define SEGMENT_OBJECT_PREFIX      "t/"
-#define EVICTIONS_PER_STEP_MAX     4096 /* The most messages that one step evicts. */
 #define FILE_RETRY_DELAY_MS        1000
 #define FILE_CHECK_PERIOD_MS       10000
 #define CHECK_MS_PER_FILE          5 /* Each file lengthens FILE_CHECK_PERIOD_MS by this much. */
@@ -299,7 +299,8 @@ static void evict_staged_segments(struct core_partition *partition)
 {
     struct myco_offsets *staged_segments = &partition->storage.staged;
     struct myco_shard *shard = partition->replica->shard;
-    uint64_t bytes = myco_table_bytes(myco_shard_table(shard)), budget = EVICTIONS_PER_STEP_MAX;
+    uint64_t bytes = myco_table_bytes(myco_shard_table(shard)),
+             budget = MYCO_LIMIT(SEALED_EVICTIONS_PER_STEP);
     MYCO_OFFSET_RUNS_EACH (run, staged_segments, 1) {
         struct core_segment *segment = core_segment_from(partition, run.first);
         if (segment && segment->record.first > run.first) {
@@ -319,8 +320,9 @@ static void evict_staged_segments(struct core_partition *partition)
         myco_offsets_remove(staged_segments, run.first, run.last);
         if (!budget) break;
     }
-    if (!budget) core_storage_wake(partition->replica->core);
-    if (budget < EVICTIONS_PER_STEP_MAX)
+    if (MYCO_LIMIT_REACHED(SEALED_EVICTIONS_PER_STEP, !budget))
+        core_storage_wake(partition->replica->core);
+    if (budget < MYCO_LIMIT(SEALED_EVICTIONS_PER_STEP))
         record_eviction(partition, bytes - myco_table_bytes(myco_shard_table(shard)));
 }
 

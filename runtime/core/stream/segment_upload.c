@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/internal_limits.h"
 #include "core/object_store/same_store_proof.h"
 #include "core/object_store/uploads.h"
 #include "core/shards/active_replicas.h"
@@ -18,7 +19,6 @@
 #include "object/object.h"
 #include "store/shard_log_holds.h"
 
-#define UPLOADS_IN_FLIGHT_MAX 2 /* The most uploads in flight on a node. */
 #define LIST_RETRY_MS         1000
 #define LIST_INTERVAL_MS      60000
 #define LIST_EXTRA_MS_PER_SEG 10 /* Added to LIST_INTERVAL_MS for each segment. */
@@ -223,7 +223,7 @@ void core_uploads_run(struct core_partition *partition)
         list_objects(partition, core_backup_store(core));
     if (!uploads->is_listed || current_ms(partition) < uploads->retry_at_ms) return;
     CORE_EACH_FLAGGED_SEGMENT (segment, partition, CORE_NOT_UPLOADED) {
-        if (core->streams->storage.uploads == UPLOADS_IN_FLIGHT_MAX) return;
+        if (MYCO_AT_LIMIT(SEGMENT_UPLOADS, core->streams->storage.uploads)) return;
         if (!segment->is_uploading && core_segment_has_file(segment)) upload_segment(segment);
     }
 }

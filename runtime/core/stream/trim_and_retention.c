@@ -6,6 +6,7 @@
  * stream may begin within a segment. seal_and_offload.c drops the segments that become empty. */
 #include <stdio.h>
 
+#include "base/internal_limits.h"
 #include "core/object_store/uploads.h"
 #include "core/stream/delete_and_purge.h"
 #include "core/stream/erasure.h"
@@ -14,8 +15,6 @@
 #include "core/stream/removed_ids.h"
 #include "core/stream/segments.h"
 
-#define DROPS_PER_PASS           16384 /* The most messages that one retention run drops. */
-#define MESSAGE_DROPS_PER_RECORD 512
 /* Retention runs again after this many appended bytes. */
 #define RETENTION_TRIGGER_BYTES (1024 * 1024)
 
@@ -45,7 +44,8 @@ static int drop_messages_below(
         struct core_token no_client = {0};
         uint64_t from = offset;
         if (offset < first_unsealed) offset = next_offset(partition, first_unsealed, to);
-        for (; offset < to && core_writes_count(&writes) < MESSAGE_DROPS_PER_RECORD;
+        for (;
+             offset < to && !MYCO_AT_LIMIT(RETENTION_DROPS_PER_RECORD, core_writes_count(&writes));
              offset = next_offset(partition, offset + 1, to))
             core_writes_delete(&writes, MYCO_ENTRY_KIND, offset);
         core_writes_put_number(
@@ -70,10 +70,12 @@ static uint64_t retention_stop_offset(const struct core_partition *partition)
     uint64_t first_unsealed = partition->storage.pending_sealed + 1;
     uint64_t sealed_count = partition->live.count -
                             myco_offsets_count(&partition->live, first_unsealed, partition->last);
-    if (partition->index.subjects && sealed_count > DROPS_PER_PASS) sealed_count = DROPS_PER_PASS;
-    uint64_t drops_max = DROPS_PER_PASS + sealed_count;
-    return partition->live.count > drops_max ? myco_offsets_at_rank(&partition->live, drops_max)
-                                             : partition->last + 1;
+    if (partition->index.subjects)
+        sealed_count = MYCO_CAP_AT_LIMIT(RETENTION_DROPS_PER_PASS, sealed_count);
+    uint64_t drops_max = MYCO_LIMIT(RETENTION_DROPS_PER_PASS) + sealed_count;
+    return MYCO_LIMIT_REACHED(RETENTION_DROPS_PER_PASS, partition->live.count > drops_max)
+               ? myco_offsets_at_rank(&partition->live, drops_max)
+               : partition->last + 1;
 }
 
 /* Before a dead letter is deleted, tells the backup that it may have moved to its original stream.
@@ -247,7 +249,8 @@ uint64_t core_retention_select_evictions(const struct core_partition *partition,
 void core_retention_schedule_if_due(struct core_partition *partition)
 {
     struct core_retention *retention = &partition->retention;
-    bool should_drop = retention->is_behind || retention->count >= MESSAGE_DROPS_PER_RECORD ||
+    bool should_drop = retention->is_behind ||
+                       MYCO_AT_LIMIT(RETENTION_DROPS_PER_RECORD, retention->count) ||
                        retention->bytes >= RETENTION_TRIGGER_BYTES;
     if (!should_drop || partition->pending_first > partition->first ||
         !myco_shard_is_serving(partition->replica->shard))
@@ -260,7 +263,7 @@ void core_retention_schedule_if_due(struct core_partition *partition)
 bool core_retention_blocks_appends(const struct core_partition *partition)
 {
     return partition->retention.is_behind &&
-           partition->next >= partition->retention.next + DROPS_PER_PASS / 2;
+           partition->next >= partition->retention.next + MYCO_LIMIT(RETENTION_DROPS_PER_PASS) / 2;
 }
 
 void core_partition_apply_retention(

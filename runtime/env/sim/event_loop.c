@@ -1,4 +1,5 @@
 /* The simulator's lifecycle, its event queue, and the virtual time that the queue advances. */
+#include "base/internal_limits.h"
 #include "env/sim/private.h"
 
 static bool is_earlier(const struct sim_heap_entry *a, const struct sim_heap_entry *b)
@@ -206,7 +207,7 @@ void myco_sim_options_init(struct myco_sim_options *options, uint64_t seed, unsi
         .disk = {10000, 100000, 100000, 2 * MYCO_SIM_MS, 40 * MYCO_SIM_MS, 5000, 0, 0, 0},
         .shared_disk = {2 * MYCO_SIM_MS, 20 * MYCO_SIM_MS, 0, 0, 300 * MYCO_SIM_MS, 10000, 0, 0, 0},
         .control_lane_size_max = 16 << 20,
-        .lane_size_max = 64 << 20,
+        .lane_size_max = MYCO_LIMIT(SEND_QUEUE_BYTES),
         .silence_timeout_ms = 1000,
         .log_level = MYCO_LOG_WARN,
         .trace_capacity = 4096,

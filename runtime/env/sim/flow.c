@@ -6,6 +6,7 @@
  * control messages can overtake bulk data. Sending stops at WINDOW_BYTES in flight, so a paused
  * receiver or a cut link makes the lanes fill up. A burst that is blocked by a cut link is
  * delivered after the link is repaired, like a TCP retransmission. */
+#include "base/internal_limits.h"
 #include "env/sim/private.h"
 
 #define FRAME_HEADER_SIZE 16
@@ -249,8 +250,9 @@ int myco__sim_flow_send(
     struct sim_lane *lane = &link->lanes[lane_index];
     if (payload->failed) return MYCO_ENOMEM;
     if (payload->size > MYCO_MESSAGE_SIZE_MAX) return MYCO_ETOOBIG;
-    if (lane->queued_bytes > 0 &&
-        lane->queued_bytes + payload->size + FRAME_HEADER_SIZE > lane_limit(link, lane_index)) {
+    if (lane->queued_bytes > 0 && MYCO_LIMIT_REACHED(SEND_QUEUE_BYTES,
+                                      lane->queued_bytes + payload->size + FRAME_HEADER_SIZE >
+                                          lane_limit(link, lane_index))) {
         lane->needs_drain_event = true;
         return MYCO_EFULL;
     }

@@ -57,15 +57,13 @@ int sim_features_parse(char *list, uint64_t *mask, struct myco_err *err)
     return 0;
 }
 
-/* Returns a random number below `bound` that depends only on the seed and `name`. Adding a feature
- * therefore does not change the other choices. */
-static unsigned choose_below(const struct sim_options *options, const char *name, unsigned bound)
+unsigned sim_choose_below(const struct sim_options *options, const char *name, unsigned bound)
 {
     return (unsigned)(myco_hash_mix(myco_hash(name, strlen(name)), options->seed) % bound);
 }
 
 #define CHOOSE_FROM(options, name, list)                                                           \
-    ((list)[choose_below(options, name, sizeof(list) / sizeof *(list))])
+    ((list)[sim_choose_below(options, name, sizeof(list) / sizeof *(list))])
 
 static uint64_t choose_features(const struct sim_options *options)
 {
@@ -74,7 +72,7 @@ static uint64_t choose_features(const struct sim_options *options)
     unsigned density_percent = CHOOSE_FROM(options, "density", percents);
     uint64_t feature_mask = options->required_features;
     for (unsigned i = 0; i < SIM_FEATURE_COUNT; i++)
-        if (choose_below(options, features[i].name, 100) < features[i].weight * density_percent)
+        if (sim_choose_below(options, features[i].name, 100) < features[i].weight * density_percent)
             feature_mask |= feature_bit(i);
     feature_mask &= ~options->excluded_features;
     if (!options->has_store) feature_mask &= ~FEATURES_NEEDING_STORE;
@@ -117,14 +115,14 @@ void sim_swarm_choose_options(struct sim_options *options)
     options->features = choose_features(options);
     choose_cluster_size(options);
     options->lasting_faults = options->features & SIM_BIT(LASTING);
-    options->duration_s = 2 + choose_below(options, "seconds", 4);
+    options->duration_s = 2 + sim_choose_below(options, "seconds", 4);
     options->lease_ms = CHOOSE_FROM(options, "lease_ms", leases_ms);
     options->memory_max = CHOOSE_FROM(options, "memory_max", memory_sizes);
-    options->durable_spec = specs[choose_below(options, "spec", options->nodes < 3 ? 3 : 4)];
+    options->durable_spec = specs[sim_choose_below(options, "spec", options->nodes < 3 ? 3 : 4)];
     options->has_store &=
-        options->features & FEATURES_NEEDING_STORE || choose_below(options, "store", 4) == 0;
+        options->features & FEATURES_NEEDING_STORE || sim_choose_below(options, "store", 4) == 0;
     options->topology_policy = options->features & SIM_BIT(TOPOLOGY) ? "cohort-stars" : NULL;
-    if (!(options->features & FEATURES_NEEDING_LUA) && choose_below(options, "lua", 8))
+    if (!(options->features & FEATURES_NEEDING_LUA) && sim_choose_below(options, "lua", 8))
         options->lua_path = NULL;
 }
 
@@ -140,6 +138,7 @@ void sim_swarm_describe(const struct sim_world *world, FILE *file)
         fprintf(file, world->feature_last_used_ms[i] ? " %s" : " (%s)", features[i].name);
     }
     fprintf(file, "\n");
+    if (sim_has_feature(world, SIM_SMALL_LIMITS)) sim_small_limits_describe(file);
 }
 
 void sim_mark_exercised(struct sim_world *world, enum sim_feature feature)

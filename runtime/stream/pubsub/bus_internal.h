@@ -28,7 +28,6 @@
 #define MYCO__QUEUE_GROUPS_MAX       128   /* Per peer, for one message. More fail with EFULL. */
 #define MYCO__QUEUE_BYTES_MAX        (64 * 1024 * 1024) /* Undelivered bytes. More get EFULL. */
 #define MYCO__FORCED_EXCESS_MAX      (8 * 1024 * 1024)  /* See MYCO_BUS_FORCED. */
-#define MYCO__PIECE_SIZE_MAX         (32 * 1024) /* The size of one message that lists patterns. */
 
 /* A queue group's cached load factor at one node. Valid while `cost_version` is
  * bus->cost_version. */

@@ -6,13 +6,13 @@
  *
  * A subscription that was closed meanwhile is skipped, and freed with its last queued message. */
 #include "base/fixed_sizeof.h"
+#include "base/internal_limits.h"
 #include "stream/pubsub/bus_internal.h"
 
 #include "base/assert.h"
 #include "base/numbers.h"
 
-#define DELIVERY_BATCH_MAX 4096 /* Per loop iteration, so that I/O and timers can run. */
-#define SUBS_ON_STACK_MAX  16
+#define SUBS_ON_STACK_MAX 16
 
 void myco__sub_unref(struct myco_bus_sub *sub)
 {
@@ -63,7 +63,8 @@ static void deliver_queued(void *data)
     struct myco_bus *bus = data;
     /* Messages that the callbacks publish wait for the next loop iteration. */
     struct myco_list *last_link = bus->queue.prev;
-    for (unsigned i = 0; i < DELIVERY_BATCH_MAX && !myco_list_empty(&bus->queue); i++) {
+    for (unsigned i = 0;
+         !myco_list_empty(&bus->queue) && !MYCO_AT_LIMIT(BUS_DELIVERIES_PER_STEP, i); i++) {
         struct myco_list *link = myco_list_pop(&bus->queue);
         struct myco__delivery *delivery = MYCO_CONTAINER(link, struct myco__delivery, link);
         bool is_current = myco__fence_check_delivery(bus, &delivery->msg);

@@ -16,11 +16,12 @@
  * The reply also reports the subscribers' load, by which queue groups choose a member. */
 #include "stream/pubsub/bus_internal.h"
 
+#include "base/internal_limits.h"
 #include "base/mem.h"
 #include "wire/message.h"
 
-#define CREDIT_WINDOW_SIZE         (8 * 1024 * 1024)
-#define ACK_REQUEST_INTERVAL_BYTES (1024 * 1024)
+#define CREDIT_WINDOW_SIZE         MYCO_LIMIT(BUS_CREDIT_BYTES)
+#define ACK_REQUEST_INTERVAL_BYTES (CREDIT_WINDOW_SIZE / 8)
 /* An unanswered request for an ack is repeated after this time. */
 #define CREDIT_REQUEST_RETRY_MS   100
 #define PEER_ACK_STALL_TIMEOUT_MS 1000 /* Publishers may skip a peer with no ack for this long. */
@@ -57,7 +58,7 @@ static void request_ack(struct myco_bus *bus, struct myco__interest *interest)
 static bool has_credit(const struct myco__flow_credit *credit, size_t size)
 {
     uint64_t unacked_size = credit->sent - credit->acked;
-    return unacked_size == 0 || unacked_size + size <= CREDIT_WINDOW_SIZE;
+    return unacked_size == 0 || !MYCO_OVER_LIMIT(BUS_CREDIT_BYTES, unacked_size + size);
 }
 
 static void on_credit_timer(void *data)

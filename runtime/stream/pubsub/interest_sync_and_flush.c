@@ -17,6 +17,7 @@
 #include "stream/pubsub/bus_internal.h"
 
 #include "base/assert.h"
+#include "base/internal_limits.h"
 #include "base/mem.h"
 #include "wire/message.h"
 
@@ -46,7 +47,7 @@ static struct myco_list *encode_interest_batch(struct myco_bus *bus, struct myco
     *serial = bus->change_serial;
     for (; link != &bus->interests; link = link->next) {
         const struct myco__interest *interest = interest_at(link);
-        if (items.size >= MYCO__PIECE_SIZE_MAX) {
+        if (MYCO_AT_LIMIT(BUS_INTEREST_MESSAGE_BYTES, items.size)) {
             *serial = interest_at(link->prev)->change_serial;
             break;
         }

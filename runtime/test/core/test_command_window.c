@@ -1,5 +1,6 @@
 /* A node whose window of Raft commands is full refuses further commands in a later event-loop
  * iteration, and completes its own work once the window has room again. */
+#include "base/internal_limits.h"
 #include "consensus/leader/command_submission.h"
 #include "control_kit.h"
 #include "core/shards/replicas.h"
@@ -228,7 +229,7 @@ static void test_join(void)
     char name[16];
     cluster_create(1, 1, NO_STORE);
     start_node(0);
-    for (unsigned i = 0; i < MYCO_COMMANDS_PENDING_MAX + 10; i++) {
+    for (unsigned i = 0; i < MYCO_DEFAULT_LIMIT_PENDING_COMMANDS + 10; i++) {
         snprintf(name, sizeof name, "role%u", i);
         myco_core_campaign(core_of(0), name, ignore_election, NULL);
     }

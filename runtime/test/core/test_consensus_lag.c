@@ -1,9 +1,10 @@
 /* Elections, locks and deleted septa on a node that is far ahead of the Raft log, or behind it. */
+#include "base/internal_limits.h"
 #include "consensus/leader/command_submission.h"
 #include "core/client/client.h"
 #include "scenario_kit.h"
 
-#define CAMPAIGNS (MYCO_COMMANDS_PENDING_MAX + 400)
+#define CAMPAIGNS (MYCO_DEFAULT_LIMIT_PENDING_COMMANDS + 400)
 
 static bool is_won[CAMPAIGNS];
 

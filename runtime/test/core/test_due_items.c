@@ -1,5 +1,6 @@
 /* Delayed messages, schedules and jobs at their limits: when many are due together, when there is no
  * room for them, and when they change while they are being delivered. */
+#include "base/internal_limits.h"
 #include "control_kit.h"
 #include "core/member/member.h"
 #include "core/schedule/schedule.h"
@@ -199,7 +200,7 @@ static void test_readiness(void)
     myco_core_stream_open(core_of(0), "events", "", 0, on_reply, &reply);
     failures += await(&reply) != 0;
     uint64_t stream = myco_state_septum_named(core_of(0)->state, "events")->id;
-    for (unsigned i = 0; i <= CORE_SINGLE_STEP_SCAN_KEYS; i++) {
+    for (unsigned i = 0; i <= MYCO_DEFAULT_LIMIT_SINGLE_STEP_SCAN_KEYS; i++) {
         struct core_append message = {.subject = myco_str("e")};
         core_stream_append(core_of(0), stream, &message, core_ignore_result, NULL);
         failures += schedule((struct myco_schedule){.verb = MYCO_SCHEDULE_PUSH, .queue = "q"}) != 0;

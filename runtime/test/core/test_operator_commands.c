@@ -1,6 +1,7 @@
 /* The operator's commands when they cannot succeed: with wrong arguments, before the cluster has
  * formed, without a quorum, beside an older node, or on a node that closes. Each must end once,
  * with an error that names the cause. */
+#include "base/internal_limits.h"
 #include "consensus/leader/command_submission.h"
 #include "control_kit.h"
 #include "core/election/users_and_roles.h"
@@ -29,7 +30,7 @@ static void test_before_formation(void)
     myco_core_submit(core, MYCO_COMMAND_BARRIER, &body, 100, on_reply, &reply);
     expect(&reply, MYCO_EUNAVAILABLE, "not formed yet", "a command waits until its deadline");
     myco_core_submit(core, MYCO_COMMAND_BARRIER, &body, 60000, on_reply, &second);
-    for (unsigned i = 1; i < MYCO_COMMANDS_PENDING_MAX; i++)
+    for (unsigned i = 1; i < MYCO_DEFAULT_LIMIT_PENDING_COMMANDS; i++)
         myco_core_submit(core, MYCO_COMMAND_BARRIER, &body, 60000, NULL, NULL);
     myco_core_submit(core, MYCO_COMMAND_BARRIER, &body, 60000, on_reply, &reply);
     run_for(1);

@@ -5,6 +5,7 @@
  * memory. */
 #include "tap.h"
 
+#include "base/internal_limits.h"
 #include "base/mem.h"
 #include "hypha_world.h"
 
@@ -167,7 +168,7 @@ static void test_copy(bool old_members)
     for (unsigned i = 0; i < 20; i++) {
         const struct myco__member *member = world->nodes[0].hypha->members[0];
         uint64_t flying = member->full_sync.sent - member->full_sync.acked;
-        if (flying > MYCO__WINDOW_SIZE + MYCO__PIECE_SIZE_MAX) {
+        if (flying > MYCO_DEFAULT_LIMIT_REPLICATION_WINDOW_BYTES + MYCO__PIECE_SIZE_MAX) {
             world_violation(world, "too much in flight");
         }
         world_put(world, 0, i % 2);

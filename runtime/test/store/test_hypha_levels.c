@@ -5,6 +5,7 @@
  * burst. */
 #include "tap.h"
 
+#include "base/internal_limits.h"
 #include "hypha_world.h"
 
 static bool has(struct world *world, unsigned node, uint64_t token)
@@ -132,7 +133,8 @@ static void test_window(void)
     world_run(world, 50);
     const struct myco__member *member = world->nodes[0].hypha->members[0];
     is_int(member->node, 2, "the slow member");
-    ok(member->unacked_size <= MYCO__WINDOW_SIZE && member->unacked_size > MYCO__WINDOW_SIZE / 2,
+    ok(member->unacked_size <= MYCO_DEFAULT_LIMIT_REPLICATION_WINDOW_BYTES &&
+            member->unacked_size > MYCO_DEFAULT_LIMIT_REPLICATION_WINDOW_BYTES / 2,
         "has at most a window of bytes in flight: %u", member->unacked_size);
     ok(world->nodes[0].hypha->members[1]->sent_offset > member->sent_offset,
         "the other one is ahead");
@@ -143,7 +145,8 @@ static void test_window(void)
     small->nodes[1].send_error = MYCO_EFULL;
     for (unsigned i = 0; i < 10000; i++) world_put(small, 0, i % WORLD_KEYS);
     world_run(small, 50);
-    ok(small->nodes[0].hypha->members[0]->unacked_records <= MYCO__UNACKED_RECORDS_MAX,
+    ok(small->nodes[0].hypha->members[0]->unacked_records <=
+            MYCO_DEFAULT_LIMIT_REPLICATION_WINDOW_RECORDS,
         "or a window of records: %u", small->nodes[0].hypha->members[0]->unacked_records);
     small->nodes[1].send_error = 0;
     world_run(small, 400);

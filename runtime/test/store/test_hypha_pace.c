@@ -6,6 +6,7 @@
  * journal. */
 #include "tap.h"
 
+#include "base/internal_limits.h"
 #include "hypha_world.h"
 
 #define KEYS       400u
@@ -98,7 +99,7 @@ static void check_copy(struct world *world, const char *what)
     ok(world_until(world, is_in_sync, 60000), "%s: the member gets in sync", what);
     ok(world->copies == 1 && world->nodes[0].lag_report.restart_count == 0, "%s: with one copy",
         what);
-    ok(load.memory_max < 2 * MYCO__WINDOW_SIZE + 3 * BACKLOG,
+    ok(load.memory_max < 2 * MYCO_DEFAULT_LIMIT_REPLICATION_WINDOW_BYTES + 3 * BACKLOG,
         "%s: the primary held %zu bytes at most", what, load.memory_max);
 }
 
@@ -148,7 +149,8 @@ static void test_stalled_member(void)
     size_t waiting = 0;
     for (size_t i = 0; i < member->entry_count; i++)
         if (member->entries[i].sequence > member->durable) waiting += member->entries[i].bytes.size;
-    ok(waiting < 2 * MYCO__WINDOW_SIZE, "%zu bytes wait for a disk that hangs", waiting);
+    ok(waiting < 2 * MYCO_DEFAULT_LIMIT_REPLICATION_WINDOW_BYTES,
+        "%zu bytes wait for a disk that hangs", waiting);
     load.rejected = 0;
     world_run(world, 3000);
     is_int(load.rejected, 0, "a stalled member holds up no writes");

@@ -24,7 +24,8 @@ struct myco_receipt {
     int status;
     uint64_t version;
     struct myco_slice result[2]; /* The caller's own bytes. They are stored as one piece. */
-    bool keeps_rejection;        /* If a condition fails, the receipt is logged by itself. */
+    uint16_t keep_s; /* If not 0, the result expires after this time. Needs `receipt_expiry`. */
+    bool keeps_rejection; /* If a condition fails, the receipt is logged by itself. */
 };
 
 /* Like myco_shard_write(), or myco_shard_write_group() if `group_size` is not 0. Whatever the call
@@ -37,6 +38,18 @@ int myco_shard_write_with_receipt(struct myco_shard *shard, const struct myco_wr
  * known. Always sets receipt->floor. */
 int myco_shard_find_receipt(const struct myco_shard *shard, uint64_t client, uint64_t sequence,
     struct myco_receipt *receipt);
+
+/* Counts `elapsed_s` against the time for which results are kept, and drops the expired ones. Their
+ * receipts stay, with the status ECOMPACTED. Returns whether any result has yet to expire. */
+bool myco_shard_expire_results(struct myco_shard *shard, unsigned elapsed_s);
+/* Returns whether a result that has yet to expire belongs to one of the client's writes below `floor`. */
+bool myco_shard_has_result_below(const struct myco_shard *shard, uint64_t client, uint64_t floor);
+size_t myco_shard_receipts_bytes(const struct myco_shard *shard);
+
+struct myco_key_range;
+/* Returns whether an uncommitted write may change a key in the range. */
+bool myco_shard_has_pending_write_in(
+    const struct myco_shard *shard, const struct myco_key_range *range);
 
 /* For resharding: returns a number that rises whenever a record with receipts is logged. */
 uint64_t myco_shard_receipts_offset(const struct myco_shard *shard);

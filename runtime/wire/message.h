@@ -26,6 +26,7 @@
         "Asks peers to send no more requests, because this node is stopping")                      \
     X(REQUEST, 24, DATA, NONE, "Sends a key-value request to the shard's primary")                 \
     X(RESPONSE, 25, DATA, NONE, "Replies to a key-value request")                                  \
+    X(RELEASE, 29, DATA, RECEIPT_EXPIRY, "Reports that a client has the results of its writes")    \
     X(INTEREST, 32, CONTROL, NONE, "Announces a node's subscriptions")                             \
     X(PUBLISH, 33, DATA, NONE, "Delivers a published message")                                     \
     X(PUBLISH_FENCED, 34, DATA, TOPIC_FENCES,                                                      \

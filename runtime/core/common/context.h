@@ -28,6 +28,7 @@ struct core_write_id {
     uint64_t client, sequence;
     uint64_t floor; /* The client waits for no attempt with a lower sequence number. */
     uint64_t order;
+    uint16_t keep_s; /* For how long the client may ask for the result, or 0 if it does not say. */
 };
 
 struct core_peer {

@@ -53,6 +53,9 @@ struct core_engine_outcome {
     size_t executed_command_bytes; /* The number of command bytes that the reply covers. */
     struct myco_buf *reply,
         *effects; /* commit() takes both. `effects`: see post_commit_events.h. */
+    /* If not NULL, the reply that a caller gets after losing `reply`, and the bytes that it covers. */
+    const struct myco_buf *kept_reply;
+    size_t kept_command_bytes;
 };
 
 /* The key statistics of a septum's primaries on this node. */

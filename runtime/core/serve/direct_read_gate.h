@@ -6,6 +6,7 @@
 #include "core/serve/direct_reads.h"
 #include "core/serve/latency_histogram.h"
 #include "env/quick_clock.h"
+#include "platform/thread.h"
 #include "store/btree.h"
 #include "store/write_buffer.h"
 
@@ -121,6 +122,9 @@ struct core_reads {
     bool loop_polls_write_queue; /* The loop polls `queued_gates`, so writers need not wake it. */
     /* For the IDs of writes (client/write_attempts.h). 0 until the cluster feature is active. */
     _Alignas(64) uint64_t next_sequence;
+    bool has_receipt_expiry; /* That cluster feature is active. */
+    myco_mutex releases_mutex;
+    struct myco_map releases; /* The results that have arrived, by primary and client. */
     _Alignas(64) struct myco_write_blocks blocks;
     struct core_operation_latency read_latency, write_latency; /* For direct calls. */
     uint64_t counts_at_last_tick[CORE_COUNT_KINDS];

@@ -85,7 +85,8 @@ struct core_request {
     struct myco_slice key, value;
     union core_request_fields fields;
     struct core_write_id write_id;
-    bool has_orders; /* See CORE_KIND_HAS_ORDERS. */
+    bool has_orders;        /* See CORE_KIND_HAS_ORDERS. */
+    bool follows_unsettled; /* See write_receipts.h. */
     struct myco_slice orders;
     struct myco_fence fence;
 };

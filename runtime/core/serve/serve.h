@@ -65,8 +65,9 @@ struct core_token {
     struct core_reply *reply; /* Owned. NULL if status and version are the whole result. */
     bool is_loaded_value;     /* The put stores a loaded value, which write-behind must skip. */
     bool awaits_backup;       /* The result waits for the object store, as at level=object. */
-    bool deletes_absent; /* A delete of an uncached key: it is logged, but returns ENOTFOUND. */
-    bool has_receipt;    /* Its receipt is logged, so the client must not simply repeat it. */
+    bool deletes_absent;    /* A delete of an uncached key: it is logged, but returns ENOTFOUND. */
+    bool has_receipt;       /* Its receipt is logged, so the client must not simply repeat it. */
+    bool follows_unsettled; /* The read must not miss an uncommitted write (write_receipts.h). */
 };
 
 /* The outcome of the attempt that a request settles (write_receipts.h). It replaces the status and
@@ -88,6 +89,9 @@ struct core_reply {
     uint64_t count, expires_in_ms;
     bool has_offset; /* For a stream: reply with `offset` instead of a version. */
     uint64_t offset;
+    /* If not NULL, these replace `value` and `count` in the receipt. Borrowed until it is logged. */
+    const struct myco_buf *kept_value;
+    uint64_t kept_count;
     struct core_settled settled; /* All zero, except in the reply to a settlement. */
     struct core_trace *trace;    /* Owned. NULL unless the operation is traced. */
 };

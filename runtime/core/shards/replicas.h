@@ -68,6 +68,7 @@ struct core_replica {
     uint32_t name_tag; /* Of the septum's name, to detect a rename (serve/name_binding.h). */
     uint64_t renamed_at_offset; /* The last record that was applied under an earlier name. */
     uint64_t last_sequence;     /* The journal sequence of its last record. */
+    uint64_t snapshot_bytes;    /* The size of its table and receipts in its journal snapshot. */
     uint64_t loading_epoch;     /* The epoch for which it is loading a backup, or 0. */
     uint64_t primary_since_ms;
     uint64_t bytes_since_upload, writes_since_upload;

@@ -17,6 +17,14 @@
 
 #define EARLY_FIRED_TIMERS_MAX 32 /* The most timers that myco_env_align_ticks() fires early. */
 
+uint64_t myco_trusted_wall_ms(struct myco_env *env)
+{
+    uint64_t wall_ms = env->ops->wall_ms(env);
+    if (!env->agreed_clock_offset_ms) return wall_ms;
+    uint64_t agreed_ms = myco_elapsed_ms(env) + env->agreed_clock_offset_ms;
+    return myco_clocks_agree(wall_ms, agreed_ms) ? wall_ms : agreed_ms;
+}
+
 uint64_t myco_random_u64(struct myco_env *env)
 {
     uint64_t value;

@@ -57,6 +57,8 @@ struct myco_env {
     void *on_datagram_data;
     struct myco_latency latency, voter_latency; /* The worst among all peers, and among voters. */
     bool is_disk_hung;                          /* This node's disk does not complete syncs. */
+    /* The time on which the voters agree, minus myco_elapsed_ms(). 0 if there is no cluster. */
+    uint64_t agreed_clock_offset_ms;
     /* private */
     struct myco_heap timers;
     uint64_t timer_sequence, wake_at_ns,
@@ -81,6 +83,15 @@ static inline uint64_t myco_elapsed_ms(struct myco_env *env)
 {
     return myco_now_ms(env) + (env->ops->skipped_ms ? env->ops->skipped_ms(env) : 0);
 }
+/* A wall clock is not trusted while it is further than this from the time of the voters. */
+#define MYCO_CLOCK_STEP_MAX_MS 5000
+static inline bool myco_clocks_agree(uint64_t a_ms, uint64_t b_ms)
+{
+    return a_ms - b_ms + MYCO_CLOCK_STEP_MAX_MS <= 2 * MYCO_CLOCK_STEP_MAX_MS;
+}
+/* Returns the wall clock if it can be trusted, and otherwise the time on which the voters agree
+ * (core/member/agreed_clock.c). Use it for every time that is stored or that deletes data. */
+uint64_t myco_trusted_wall_ms(struct myco_env *env);
 uint64_t myco_random_u64(struct myco_env *env);
 uint64_t myco_random_below(struct myco_env *env, uint64_t bound); /* Returns 0 to bound - 1. */
 

@@ -1,5 +1,6 @@
 /* Lists the simulator's actors (workloads, fault injectors and checks), in calling order. */
 #include "sim/client_nodes.h"
+#include "sim/harsh/harsh.h"
 #include "sim/ordered_writes.h"
 #include "sim/outbox.h"
 #include "sim/scale_in.h"
@@ -41,6 +42,9 @@ static const struct {
     {&sim_policy_actor, NO_FEATURE_REQUIRED},
     {&sim_voters_actor, NO_FEATURE_REQUIRED},
     {&sim_disks_actor, SIM_BIT(DISK_FAULTS) | SIM_BIT(STORE_BITS)},
+    {&sim_torn_disk_actor, SIM_BIT(TORN_DISK)},
+    {&sim_store_requests_actor, NO_FEATURE_REQUIRED},
+    {&sim_wrong_clocks_actor, SIM_BIT(WRONG_CLOCKS)},
     {&sim_segment_copies_actor, NO_FEATURE_REQUIRED},
     {&sim_latency_actor, NO_FEATURE_REQUIRED},
     {&sim_lasting_actor, SIM_BIT(LASTING)},
@@ -107,7 +111,7 @@ uint64_t sim_default_features(const struct sim_options *options)
     if (options->object_mode) features |= SIM_BIT(OBJECT_LEVEL);
     if (options->has_store)
         features |= SIM_BIT(OFFLOADING) | (options->test_restore ? SIM_BIT(RESTORE) : 0);
-    return features | fault_features(options);
+    return features | fault_features(options) | options->required_features;
 }
 
 void sim_actors_open(struct sim_world *world)

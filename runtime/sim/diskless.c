@@ -8,6 +8,9 @@
  * - no node becomes ready while a node that crashed before its start has a vote or a shard;
  * - in the end, all instances are ready, are the only members of one cluster, and can upload.
  *
+ * With `--with store-requests`, single kinds of requests fail too. While nothing else fails, no node
+ * may discard its data. An idle cluster's cost must not depend on how many starts the store has seen.
+ *
  * A core that is obsolete is replaced by restarting its host. test_api_diskless.c covers handles. */
 #include "sim/diskless.h"
 
@@ -23,7 +26,10 @@
 #include "core/member/member.h"
 #include "core/object_store/store_lease.h"
 #include "core/object_store/uploads.h"
+#include "env/sim/store_requests.h"
 #include "object/object.h"
+#include "sim/harsh/harsh.h"
+#include "sim/known_failures.h"
 
 #define STORE_LEASE_MS    2000
 #define CHECK_INTERVAL_MS 5
@@ -47,6 +53,8 @@ struct diskless_run {
     uint64_t next_key, name_count, incarnation, epoch, read_count;
     unsigned pending_reads;
     bool is_writing, provokes_race;
+    bool has_only_store_faults;
+    struct myco_sim_random store_random;
 };
 
 struct request {
@@ -94,6 +102,11 @@ static void on_obsolete(const struct myco_store_silence *silence, void *data)
     sim_reach(world, core_store_lease_is_superseded(core)  ? SIM_MARK_DISKLESS_SUPERSEDED
                      : core_store_lease(core)->has_expired ? SIM_MARK_DISKLESS_NO_QUORUM
                                                            : SIM_MARK_DISKLESS_REMOVED);
+    if (instance->run->has_only_store_faults &&
+        !sim_is_known_failure("diskless-discards-on-suspicion"))
+        sim_fail(world,
+            "node %u discards its data, although only requests to the store have failed",
+            instance->node->host);
     instance->silence = *silence;
     instance->is_obsolete = true;
     myco_sim_schedule(world->sim, 0, replace_if_obsolete, instance);
@@ -350,6 +363,8 @@ static void inject_fault(struct diskless_run *run)
     uint64_t duration_ms = 1 + sim_random_below(world, 3 * STORE_LEASE_MS);
     uint8_t sides[SIM_NODES_MAX];
     run->provokes_race = sim_random_below(world, 2);
+    if (sim_has_feature(world, SIM_STORE_REQUESTS) && myco_sim_random_below(&run->store_random, 2))
+        sim_inject_store_fault(world, &run->store_random, 3 * STORE_LEASE_MS);
     myco_sim_note(world->sim, 0, "fault %d on hosts %" PRIx64, fault, victims & 0xffff);
     for (unsigned i = 0; i < world->options.nodes; i++) {
         struct instance *instance = &run->instances[i];
@@ -433,6 +448,39 @@ static void recover_and_verify(struct diskless_run *run)
             acked_count(run));
 }
 
+/* Returns the number of keys that the store lists for a healthy cluster in a few lease periods. */
+static uint64_t measure_listings(struct sim_world *world)
+{
+    uint64_t before = myco_sim_store_usage(world->sim).listed_keys;
+    sim_run_for(world, 4 * STORE_LEASE_MS);
+    return myco_sim_store_usage(world->sim).listed_keys - before;
+}
+
+/* Fails requests of a new and otherwise healthy cluster. Returns its listings before that. */
+static uint64_t fail_only_store_requests(struct diskless_run *run)
+{
+    struct sim_world *world = run->world;
+    if (!sim_run_until(world, is_one_complete_cluster, run, SIM_RECOVERY_MS))
+        sim_fail(world, "the instances do not form a cluster");
+    uint64_t listed_keys = measure_listings(world);
+    run->has_only_store_faults = true;
+    for (int round = 0; round < 3; round++) {
+        sim_inject_store_fault(world, &run->store_random, 4 * STORE_LEASE_MS);
+        sim_run_for(world, 5 * STORE_LEASE_MS);
+    }
+    run->has_only_store_faults = false;
+    return listed_keys;
+}
+
+static void check_idle_cost(struct sim_world *world, uint64_t first_listed_keys)
+{
+    uint64_t listed_keys = measure_listings(world);
+    if (listed_keys > 2 * first_listed_keys + 16 && !sim_is_known_failure("diskless-listing-grows"))
+        sim_fail(world, "an idle cluster lists %" PRIu64 " keys, but only %" PRIu64 " at first",
+            listed_keys, first_listed_keys);
+    sim_check_store_budget(world);
+}
+
 void sim_diskless_run_seed(const struct sim_options *options, struct sim_outcome *outcome)
 {
     struct sim_world *world = myco_alloc(sizeof *world);
@@ -445,6 +493,8 @@ void sim_diskless_run_seed(const struct sim_options *options, struct sim_outcome
     sim_options.log_level = MYCO_LOG_INFO;
     if (options->trace) sim_options.trace_capacity = 1000000;
     world->options = *options;
+    world->options.features = options->required_features & SIM_BIT(STORE_REQUESTS);
+    myco_sim_random_init(&run.store_random, options->seed, 9303);
     world->sim = myco_sim_new(&sim_options);
     myco_invariants_enable();
     for (unsigned i = 0; i < options->nodes; i++) {
@@ -456,10 +506,13 @@ void sim_diskless_run_seed(const struct sim_options *options, struct sim_outcome
     check_leases(&run);
     write_and_read(&run);
     sim_run_for(world, 2 * STORE_LEASE_MS);
+    bool fails_requests = sim_has_feature(world, SIM_STORE_REQUESTS);
+    uint64_t first_listed_keys = fails_requests ? fail_only_store_requests(&run) : 0;
     while (
         !world->violation[0] && myco_sim_now_ms(world->sim) < options->duration_s * UINT64_C(1000))
         inject_fault(&run);
     recover_and_verify(&run);
+    if (fails_requests) check_idle_cost(world, first_listed_keys);
     sim_finish_run(world, outcome);
     if (!options->quiet)
         printf("  %" PRIu64 " instances, %" PRIu64 " incarnations, %zu acknowledged keys\n",

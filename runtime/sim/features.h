@@ -59,6 +59,10 @@ enum sim_feature_kind {
     X(STORE_OUTAGE, "store-outage", DISTURBANCE, 4, 1)                                             \
     X(STORE_BITS, "store-bit-flips", DISTURBANCE, 3, 1)                                            \
     X(SEGMENT_DAMAGE, "segment-damage", DISTURBANCE, 4, 1)                                         \
+    X(TORN_DISK, "torn-disk", DISTURBANCE, 0, 1)                                                   \
+    X(STORE_REQUESTS, "store-requests", DISTURBANCE, 0, 1)                                         \
+    X(WRONG_CLOCKS, "wrong-clocks", DISTURBANCE, 0, 1)                                             \
+    X(LOST_SYNCED_DATA, "lost-synced-data", PHASE, 0, 1)                                           \
     X(LASTING, "lasting-faults", PHASE, 1, 3)                                                      \
     X(DEPARTURES, "departures", PHASE, 1, 3)                                                       \
     X(LOST_VOTER, "lost-voter", PHASE, 1, 4)                                                       \

@@ -3,6 +3,13 @@ file(GLOB sim_sources RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/sim CONFIGURE_DEPENDS
   sim/*.c sim/*/*.c)
 myco_layer(sim APART SOURCES ${sim_sources} NEEDS env_sim core sandbox)
 
+set(known_failures ${PROJECT_SOURCE_DIR}/spec/known_failures.txt)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${known_failures})
+file(READ ${known_failures} known_failures)
+string(REGEX MATCHALL "\nsim/[a-z0-9-]+:" known_failures "${known_failures}")
+string(REGEX REPLACE "[\n;]" "" known_failures "${known_failures}")
+set_source_files_properties(sim/known_failures.c PROPERTIES COMPILE_DEFINITIONS SIM_KNOWN_FAILURES="${known_failures}")
+
 # The files that use base/internal_limits.h, compiled again with variable limits for mycorrizal-sim (cmake/Library.cmake).
 if(MYCO_TESTS)
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS base/internal_limits.h)

@@ -77,6 +77,14 @@
     X(FORGOTTEN_WHILE_RUNNING, "member-forgotten-while-disconnected", "departures")                \
     X(FORGOTTEN_AFTER_CRASH, "member-forgotten-after-crash", "departures")                         \
     X(ADDRESS_REUSED, "address-reused-by-unrelated-node", "departures")                            \
+    X(TORN_HOLE, "sector-lost-before-surviving-one", "torn-disk")                                  \
+    X(TORN_STALE, "sector-shows-deleted-file", "torn-disk")                                        \
+    X(NAME_UNSYNCED, "crash-before-directory-sync", "torn-disk")                                   \
+    X(RAFT_LOSS_NOTICED, "lost-raft-records-noticed", "lost-synced-data")                          \
+    X(JOURNAL_LOSS_NOTICED, "lost-journal-records-noticed", "lost-synced-data")                    \
+    X(STORE_REQUEST_FAILED, "store-request-failed", "store-requests")                              \
+    X(CLOCK_IGNORED, "deadlines-outlived-wrong-clock", "wrong-clocks")                             \
+    X(CLOCK_ADOPTED, "lasting-clock-step-adopted", "wrong-clocks")                                 \
     X(RESTORED_AND_DAMAGED, "segment-damaged-after-restore", "segment-damage,restore")
 
 enum sim_mark {

@@ -10,6 +10,7 @@
  * race with another leader's; a new leader omitting a manifest section; gaps between uploads. */
 #include <stdio.h>
 
+#include "sim/harsh/harsh.h"
 #include "sim/outbox.h"
 #include "sim/unique_writes.h"
 
@@ -31,6 +32,7 @@ static void lose_all_and_verify(struct sim_world *world, struct sim_writers *wri
     sim_writers_start(writers);
     sim_outbox_actor.start(world);
     if (world->options.inject_faults) myco_sim_fault_schedule(world->sim, &nemesis);
+    sim_harsh_faults_start(world, nemesis.duration_ms);
     sim_run_for(world, nemesis.duration_ms);
     if (world->violation[0]) return;
     sim_writers_stop(writers);

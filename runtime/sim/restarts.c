@@ -14,6 +14,7 @@
 
 #include "core/stream/stream.h"
 #include "env/sim/disk_damage.h"
+#include "sim/harsh/harsh.h"
 #include "sim/segments.h"
 #include "sim/unique_writes.h"
 #include "stream/message_codec.h"
@@ -34,11 +35,12 @@ enum disk_damage {
     TORN_STREAM_FILES,
     LOST_STREAM_FILES,
     OLDER_STREAM_FILES,
+    TRUNCATED_RAFT_LOG, /* Only with the feature lost-synced-data. */
     DAMAGE_COUNT
 };
 static const char *const damage_names[DAMAGE_COUNT] = {"a truncated journal", "a deleted journal",
     "an older segment", "an older journal", "an older directory", "a corrupted journal",
-    "torn stream files", "lost stream files", "older stream files"};
+    "torn stream files", "lost stream files", "older stream files", "a truncated Raft log"};
 
 enum outage_kind {
     OUTAGE_ALONE,    /* The damaged node restarts before the others notice. */
@@ -186,22 +188,12 @@ static void append_then_delete_message(struct restarts_run *run, unsigned round)
     await_result(run, "deleting a message");
 }
 
-static void find_newest_segment(
-    int status, const struct myco_disk_entry *entries, size_t count, void *data)
-{
-    struct myco_buf *path = data;
-    for (size_t i = 0; status == 0 && i < count; i++) {
-        if (!strstr(entries[i].path, ".log")) continue;
-        myco_buf_clear(path);
-        myco_buf_bytes(path, entries[i].path, strlen(entries[i].path) + 1);
-    }
-}
-
 static void apply_damage(struct restarts_run *run, struct myco_disk *disk, enum disk_damage damage,
     const struct myco_sim_disk_image *backup, const char *segment)
 {
     uint64_t offset = random_between(run, 0, myco_sim_disk_used_size(disk, segment) - 1);
     switch (damage) {
+    case TRUNCATED_RAFT_LOG:
     case TRUNCATED_JOURNAL: myco_sim_disk_truncate(disk, segment, offset); break;
     case DELETED_JOURNAL: myco_sim_disk_delete_by_prefix(disk, "journal/"); break;
     case OLDER_SEGMENT: myco_sim_disk_roll_back(disk, backup, segment); break;
@@ -241,10 +233,12 @@ static void damage_one_disk(struct restarts_run *run)
 {
     struct sim_world *world = run->world;
     unsigned victim_host = (unsigned)random_between(run, 0, world->options.nodes - 1);
-    enum disk_damage damage = (enum disk_damage)random_between(run, 0, DAMAGE_COUNT - 1);
+    enum disk_damage damage = (enum disk_damage)random_between(run, 0, OLDER_STREAM_FILES);
+    if (sim_has_feature(world, SIM_LOST_SYNCED_DATA) && random_between(run, 0, 1))
+        damage = TRUNCATED_RAFT_LOG;
     enum outage_kind outage = (enum outage_kind)random_between(run, 0, OUTAGE_COUNT - 1);
     struct myco_disk *disk = myco_sim_disk(world->sim, victim_host);
-    struct myco_buf segment_path = {0};
+    char segment_path[SIM_LOG_PATH_MAX];
     sim_writers_start(run->writers);
     sim_run_for(world, random_between(run, 50, 300));
     struct myco_sim_disk_image *backup = myco_sim_disk_copy_image(disk);
@@ -255,19 +249,17 @@ static void damage_one_disk(struct restarts_run *run)
     sim_run_for(world, random_between(run, 100, 600));
     append_messages(run);
     if (!has_violation(run)) {
-        /* If an injected fault fails the listing, no file is chosen. */
-        (void)disk->ops->list_blocking(disk, "journal/", find_newest_segment, &segment_path);
+        sim_find_newest_log(disk, damage == TRUNCATED_RAFT_LOG, segment_path);
         kill_nodes(run, victim_host, outage);
         myco_sim_note(world->sim, victim_host, "restarts %s, with %s", outage_names[outage],
             damage_names[damage]);
-        apply_damage(run, disk, damage, backup, (const char *)segment_path.data);
+        apply_damage(run, disk, damage, backup, segment_path);
         world->nodes[victim_host].has_damaged_disk = true;
     }
     wait_or_fail(run, is_cluster_healthy, "the cluster does not recover from a damaged disk");
     world->nodes[victim_host].has_damaged_disk = false;
     sim_writers_stop(run->writers);
     myco_sim_disk_image_free(backup);
-    myco_buf_free(&segment_path);
 }
 
 /* Reverts a Raft follower's data directory, so that it lacks entries that it has acknowledged. */

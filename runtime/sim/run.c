@@ -13,6 +13,7 @@
 #include "sandbox/module_loader.h"
 #include "sim/client_nodes.h"
 #include "sim/departures.h"
+#include "sim/harsh/harsh.h"
 #include "sim/scale_in.h"
 #include "sim/segment_copies.h"
 #include "sim/shortcuts.h"
@@ -120,7 +121,7 @@ static void restart_node_if_failed(void *data)
 
 static bool disks_may_fail(const struct sim_world *world)
 {
-    return sim_has_feature(world, SIM_DISK_FAULTS) || sim_has_feature(world, SIM_LASTING);
+    return world->options.features & (SIM_BIT(DISK_FAULTS) | SIM_BIT(TORN_DISK) | SIM_BIT(LASTING));
 }
 
 static void on_failed(int status, const char *message, void *data)
@@ -491,6 +492,7 @@ static void start_faults(struct sim_world *world)
     sim_latency_faults_start(world, nemesis.duration_ms);
     sim_disk_faults_start(world, nemesis.duration_ms);
     sim_segment_damage_start(world, nemesis.duration_ms);
+    sim_harsh_faults_start(world, nemesis.duration_ms);
     sim_limits_set_pressure(world, true);
 }
 
@@ -584,6 +586,8 @@ static void inject_faults_during_restore(struct sim_world *world)
         .down_hosts_max = 1};
     sim_clients_start(world);
     if (world->options.inject_faults) myco_sim_fault_schedule(world->sim, &nemesis);
+    sim_torn_disk_start(world, nemesis.duration_ms);
+    sim_store_faults_start(world, nemesis.duration_ms);
     sim_run_for(world, nemesis.duration_ms);
 }
 
@@ -623,6 +627,7 @@ static void run_phases(struct sim_world *world)
     sim_actors_start(world);
     sim_await_recovery(world, sim_clients_poll_reads, "the septa do not serve");
     if (world->options.run_latency_scenarios) sim_latency_run_scenarios(world);
+    sim_wrong_clocks_set_deadlines(world);
     start_faults(world);
     sim_run_for(world, (uint64_t)world->options.duration_s * 1000);
     if (world->violation[0]) return;
@@ -640,6 +645,7 @@ static void run_phases(struct sim_world *world)
     if (sim_has_feature(world, SIM_LASTING)) sim_run_lasting_faults_phase(world);
     sim_segment_damage_with_absent_holder(world);
     quiesce_and_verify(world);
+    sim_wrong_clocks_verify(world);
     sim_upgrade_try_downgrade(world);
     let_members_come_and_go(world);
     lose_voter(world);
@@ -648,6 +654,7 @@ static void run_phases(struct sim_world *world)
     if (!world->options.is_swarm || world->options.seed % 8 == 0) lose_all_and_restore(world);
     if (world->options.has_store && !world->violation[0]) sim_store_check(world);
     sim_actors_verify(world);
+    sim_lose_synced_data(world);
 }
 
 void sim_run_seed(const struct sim_options *options, struct sim_outcome *outcome)

@@ -10,6 +10,7 @@
 #include "platform/text.h"
 #include "sandbox/lua_path.h"
 #include "sim/diskless.h"
+#include "sim/harsh/harsh.h"
 #include "sim/swarm/swarm.h"
 #include "sim/world.h"
 
@@ -77,7 +78,8 @@ const struct myco_option myco_sim_options[] = {
         .doc = "let each seed choose the cluster and a random subset of all features and faults; "
                "check memory use, disk use and repeated work"},
     {"with", MYCO_OPTION_LIST, COMMAND_FIELD(with_list), .value_hint = "FEATURE",
-        .doc = "with --swarm, include this feature in every run"},
+        .doc = "include this feature in every run; without --swarm, only torn-disk, "
+               "lost-synced-data, store-requests or wrong-clocks"},
     {"without", MYCO_OPTION_LIST, COMMAND_FIELD(without_list), .value_hint = "FEATURE",
         .doc = "with --swarm, exclude this feature from every run"},
     {"pairs", MYCO_OPTION_BOOL, COMMAND_FIELD(print_pairs),
@@ -189,7 +191,8 @@ static int check_options(const struct command *command, struct myco_err *err)
         error_text = "--latency and --lasting need three nodes or more";
     else if (options->starve_all && !options->starved_ms)
         error_text = "--starve-all needs --starved";
-    else if ((options->required_features || options->excluded_features || command->print_pairs) &&
+    else if ((options->required_features & ~SIM_HARSH_FEATURES || options->excluded_features ||
+                 command->print_pairs) &&
              !options->is_swarm)
         error_text = "--with, --without and --pairs need --swarm";
     else if (options->is_swarm && has_mode_besides_swarm(command))

@@ -7,6 +7,7 @@
  * - run.c has the phases of a run: formation, faults, healing, comparison, loss and restore.
  * - actors.c lists the actors. Each has its own file, and is a workload, an operator or a fault.
  * - features.h lists what a run can contain, and swarm/ runs random subsets of those features.
+ * - harsh/ tears writes, fails single kinds of store requests, and sets wall clocks wrongly.
  * - marks.h lists the situations that a campaign must reach.
  * - invariants.c checks consensus, elections and shards while the cluster runs.
  * - segment_copies.c checks that no node deletes the last intact copy of a stream's segment.
@@ -120,6 +121,7 @@ struct sim_world {
     struct sim_producer_workload *producer;
     struct sim_outbox *outbox;
     struct sim_disks *disks;
+    struct sim_wrong_clocks *wrong_clocks;
     struct sim_segment_copies *segment_copies;
     struct sim_store_mistakes *stores;
     struct sim_latency *latency;

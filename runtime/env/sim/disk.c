@@ -112,6 +112,14 @@ static void pause_if_sync_blocks(struct sim_disk *disk)
         myco_sim_schedule(sim_of(disk), 0, pause_host, disk);
 }
 
+/* Ends a blocking call that has changed a name, by syncing its directory unless `error` is set. */
+static int sync_name(struct sim_disk *disk, const char *path, int error)
+{
+    if (error == 0 && myco__sim_interrupts(disk, true, path)) return MYCO_EBUSY;
+    if (error == 0) myco__sim_sync_directory_of(disk->volume, path);
+    return error;
+}
+
 static int open_simulated_file(struct myco_disk *base, const char *path, int flags,
     struct myco_file **file, struct myco_err *err)
 {
@@ -126,8 +134,11 @@ static int open_simulated_file(struct myco_disk *base, const char *path, int fla
         return myco_err(err, MYCO_ENOTFOUND, "open %s: no such file", path);
     }
     if (inode == NULL) {
+        myco__sim_name_will_change(disk->volume, path);
         inode = myco__sim_inode_create(disk->volume, path);
         inode->modified_ms = myco__sim_disk_clock_ms(disk);
+        error = sync_name(disk, path, 0);
+        if (error != 0) return myco_err(err, error, "open %s: %s", path, myco_strerror(error));
     }
     struct sim_file *opened = myco_alloc(sizeof(*opened));
     opened->base.disk = base;
@@ -211,6 +222,10 @@ static int op_write_sync(struct myco_file *base, uint64_t offset, struct myco_sl
     if (file->sync_error != 0) return file->sync_error;
     pause_if_sync_blocks(disk);
     file->inode->modified_ms = myco__sim_disk_clock_ms(disk);
+    if (myco__sim_interrupts(disk, false, file->inode->path)) {
+        int status = myco__sim_inode_write(disk->volume, file->inode, offset, bytes, false);
+        return file->sync_error = status != 0 ? status : MYCO_EBUSY;
+    }
     int error = draw_error(disk);
     if (error == 0) return myco__sim_inode_write(disk->volume, file->inode, offset, bytes, true);
     myco__sim_fail_write(disk->volume, file->inode, file, offset, bytes, true, error);
@@ -224,7 +239,7 @@ static int op_remove(struct myco_disk *base, const char *path)
     if (!disk->host->is_running) return MYCO_EIO;
     int error = draw_error(disk);
     if (myco__sim_takes_effect(disk->volume, error)) myco__sim_delete_file(disk, path);
-    return error;
+    return sync_name(disk, path, error);
 }
 
 static int op_list_blocking(
@@ -249,7 +264,15 @@ static int op_put_blocking(
     int error = draw_error(disk);
     if (!myco__sim_takes_effect(disk->volume, error)) return error;
     int status = myco__sim_put_file(disk, path, bytes, flags);
-    return error != 0 ? error : status;
+    return sync_name(disk, path, error != 0 ? error : status);
+}
+
+static int op_sync_names(struct myco_disk *base)
+{
+    struct sim_disk *disk = disk_of(base);
+    if (!disk->host->is_running) return MYCO_EIO;
+    myco__sim_sync_all_directories(disk->volume);
+    return 0;
 }
 
 static uint64_t op_free_space(struct myco_disk *base)
@@ -290,6 +313,7 @@ static const struct myco_disk_ops disk_ops = {
     .free_space = op_free_space,
     .rename = op_rename,
     .latency = get_disk_latency,
+    .sync_names = op_sync_names,
 };
 
 void myco__sim_disk_init(
@@ -328,6 +352,7 @@ void myco_sim_disk_wipe(struct myco_disk *disk)
 {
     struct sim_volume *volume = disk_of(disk)->volume;
     MYCO_ASSERT(disk_of(disk)->is_shared || !disk_of(disk)->host->is_running);
+    myco__sim_sync_all_directories(volume);
     while (volume->count > 0)
         myco__sim_inode_unlink(volume, volume->inodes[volume->count - 1]->path);
 }

@@ -16,6 +16,7 @@ static struct sim_volume *volume_of(struct myco_disk *disk)
 static struct sim_volume *offline_volume_of(struct myco_disk *disk)
 {
     MYCO_ASSERT(!MYCO_CONTAINER(disk, struct sim_disk, base)->host->is_running);
+    myco__sim_sync_all_directories(volume_of(disk)); /* A power failure must not undo the damage. */
     return volume_of(disk);
 }
 
@@ -39,6 +40,7 @@ static void copy_files(struct sim_volume *to, const struct sim_volume *from, con
 struct myco_sim_disk_image *myco_sim_disk_copy_image(struct myco_disk *disk)
 {
     struct myco_sim_disk_image *backup = myco_alloc(sizeof *backup);
+    myco__sim_volume_init(&backup->volume, &(struct myco_sim_disk_options){0}, 0, 0);
     copy_files(&backup->volume, volume_of(disk), "");
     return backup;
 }
@@ -89,6 +91,7 @@ bool myco_sim_disk_peek(struct myco_disk *disk, const char *path, struct myco_sl
 void myco_sim_disk_replace(struct myco_disk *disk, const char *path, const struct myco_slice *bytes)
 {
     struct sim_volume *volume = volume_of(disk);
+    myco__sim_sync_directory_of(volume, path);
     if (!bytes) {
         myco__sim_inode_unlink(volume, path);
         return;
@@ -120,5 +123,6 @@ void myco__sim_report_access(struct sim_disk *disk, enum myco_sim_file_access ac
 void myco__sim_delete_file(struct sim_disk *disk, const char *path)
 {
     myco__sim_report_access(disk, MYCO_SIM_FILE_DELETE, path, myco_str(""));
+    myco__sim_name_will_change(disk->volume, path);
     myco__sim_inode_unlink(disk->volume, path);
 }

@@ -1,14 +1,13 @@
 /* An asynchronous operation on a simulated disk stays in the disk's `ops` list until its callback
  * runs. It takes effect atomically at its completion time. Its callback runs then, or later if the
  * host is paused. If the host crashes first, a local write counts as written but not synced, and a
- * local put or deletion may or may not happen. A request to the shared disk still takes effect if
- * it had already been sent. */
+ * local put or deletion may happen without the sync of its directory. A request to the shared disk
+ * still takes effect if it had already been sent. */
 #include "env/file_ops.h"
 #include "env/sim/private.h"
 
 #define UNREACHABLE_TIMEOUT_NS MYCO_SIM_NS_PER_S
 #define HUNG_DISK_POLL_NS      (50 * MYCO_SIM_MS)
-#define SECTOR_SIZE            512
 
 uint64_t myco__sim_disk_clock_ms(struct sim_disk *disk)
 {
@@ -48,6 +47,7 @@ int myco__sim_put_file(struct sim_disk *disk, const char *path, struct myco_slic
     uint64_t size_max = volume->options.size_max;
     if (size_max > 0 && volume->used_bytes + bytes.size > size_max) return MYCO_ENOSPC;
     myco__sim_report_access(disk, MYCO_SIM_FILE_PUT, path, bytes);
+    myco__sim_name_will_change(volume, path);
     struct sim_inode *inode = myco__sim_inode_create(volume, path);
     inode->modified_ms = myco__sim_disk_clock_ms(disk);
     return myco__sim_inode_write(volume, inode, 0, bytes, true);
@@ -91,6 +91,7 @@ static int apply_op(struct sim_op *op)
     case SIM_OP_GET: return apply_get(op);
     case SIM_OP_LIST:
         op->entries = myco__sim_list_files(op->volume, op->path, &op->entry_count);
+        if (op->disk->is_shared) op->disk->host->sim->store_usage.listed_keys += op->entry_count;
         return 0;
     default: myco__sim_delete_file(op->disk, op->path); return 0;
     }
@@ -120,7 +121,7 @@ void myco__sim_fail_write(struct sim_volume *volume, struct sim_inode *inode, st
     bool fails_in_sync = sync && myco__sim_takes_effect(volume, error);
     if (!fails_in_sync && bytes.size > 0) {
         uint64_t end = offset + myco_sim_random_below(&volume->random, bytes.size);
-        end -= end % SECTOR_SIZE;
+        end -= end % MYCO_SIM_SECTOR_SIZE;
         bytes.size = end > offset ? (size_t)(end - offset) : 0;
     }
     /* The write fails anyway, so a full disk only means that no part of it is stored. */
@@ -148,6 +149,11 @@ static void fail_temporarily(struct sim_op *op, int error)
         (void)apply_op(op); /* The caller gets `error` in any case. */
 }
 
+static bool changes_name(const struct sim_op *op)
+{
+    return op->kind == SIM_OP_PUT || op->kind == SIM_OP_DEL;
+}
+
 /* Applies the operation and sets its status. An injected EIO prevents the operation. If the shared
  * disk became unreachable after the call, the operation takes effect but reports a timeout. */
 void myco__sim_disk_op_apply(struct sim_op *op)
@@ -157,6 +163,10 @@ void myco__sim_disk_op_apply(struct sim_op *op)
     op->is_applied = true;
     if (op->unreachable) {
         op->status = MYCO_ETIMEDOUT;
+    } else if (op->store_error == MYCO_ETIMEDOUT) {
+        fail_temporarily(op, op->store_error);
+    } else if (op->store_error != 0) {
+        op->status = op->store_error;
     } else if (op->file != NULL && op->file->sync_error != 0) {
         op->status = op->file->sync_error;
     } else if (myco_sim_random_chance(&volume->random, volume->options.error_ppm)) {
@@ -165,6 +175,7 @@ void myco__sim_disk_op_apply(struct sim_op *op)
         fail_temporarily(op, temporary_error);
     } else {
         op->status = apply_op(op);
+        if (op->status == 0 && changes_name(op)) myco__sim_sync_directory_of(volume, op->path);
         if (op->disk->unreachable && !op->is_orphaned) op->status = MYCO_ETIMEDOUT;
     }
 }
@@ -296,11 +307,42 @@ struct sim_op *myco__sim_op_new(struct sim_disk *disk, enum sim_op_kind kind, co
     return op;
 }
 
+void myco_sim_set_store_fault(
+    struct myco_sim *sim, unsigned host, const struct myco_sim_store_fault *fault)
+{
+    myco__sim_host(sim, host)->shared_disk.store_fault = *fault;
+}
+
+struct myco_sim_store_usage myco_sim_store_usage(const struct myco_sim *sim)
+{
+    return sim->store_usage;
+}
+
+/* Counts a request to the store, and subjects it to the host's fault. Returns its extra delay. */
+static uint64_t begin_store_request(struct sim_op *op)
+{
+    static const unsigned requests[] = {[SIM_OP_PUT] = MYCO_SIM_PUT,
+        [SIM_OP_GET] = MYCO_SIM_GET,
+        [SIM_OP_LIST] = MYCO_SIM_LIST,
+        [SIM_OP_DEL] = MYCO_SIM_DELETE};
+    struct myco_sim *sim = op->disk->host->sim;
+    const struct myco_sim_store_fault *fault = &op->disk->store_fault;
+    sim->store_usage.requests++;
+    if (!(fault->requests & requests[op->kind]) || myco_sim_now_ms(sim) >= fault->end_ms) return 0;
+    op->store_error = fault->error;
+    sim->store_usage.failed_requests += fault->error != 0;
+    return fault->delay_ms * MYCO_SIM_MS;
+}
+
 void myco__sim_disk_op_start(struct sim_op *op, bool sync)
 {
     if (!op->disk->host->is_running) return; /* myco_sim_cancel_io() will complete it. */
     uint64_t latency_ns =
         op->unreachable ? UNREACHABLE_TIMEOUT_NS : random_latency_ns(op->volume, sync);
+    if (op->disk->is_shared) latency_ns += begin_store_request(op);
+    if (sync)
+        op->is_interrupted = myco__sim_interrupts(
+            op->disk, changes_name(op), op->inode != NULL ? op->inode->path : op->path);
     uint64_t at_ns = op->disk->host->sim->now_ns + latency_ns;
     op->waits_for_sync = sync;
     op->started_ns = op->disk->host->sim->now_ns;
@@ -315,8 +357,7 @@ void myco__sim_disk_op_start(struct sim_op *op, bool sync)
  * of the operation then takes effect at the scheduled time, without a callback. */
 static void maybe_apply_after_crash(struct sim_op *op)
 {
-    bool is_mutation = op->kind == SIM_OP_PUT || op->kind == SIM_OP_DEL;
-    if (!is_mutation || op->is_applied || op->unreachable ||
+    if (!changes_name(op) || op->is_applied || op->unreachable || op->store_error != 0 ||
         !myco_sim_random_chance(&op->volume->random, 500000))
         return;
     struct sim_op *orphan = myco_alloc(sizeof(*orphan));
@@ -337,7 +378,8 @@ static void apply_interrupted_op(struct sim_op *op)
     if (op->is_applied || op->kind == SIM_OP_GET || op->kind == SIM_OP_LIST) return;
     if (op->file != NULL && op->file->sync_error != 0) return;
     op->sync = false; /* The write may be only partly durable. */
-    if (op->kind == SIM_OP_WRITE || myco_sim_random_chance(&op->volume->random, 500000))
+    if (op->kind == SIM_OP_WRITE || op->is_interrupted ||
+        myco_sim_random_chance(&op->volume->random, 500000))
         (void)apply_op(op); /* The caller has crashed, and gets no result. */
 }
 
@@ -359,6 +401,7 @@ void myco__sim_disk_crash(struct sim_disk *disk, enum myco_sim_crash_kind mode)
             apply_interrupted_op(op);
         mark_cancelled(op);
     }
+    disk->volume->tear_counts.unsynced_names += !myco_list_empty(&disk->volume->unsynced_names);
     if (disk->is_shared || mode == MYCO_SIM_KILL) return;
     myco__sim_trace(
         disk->host->sim, SIM_TRACE_POWER_LOSS, disk->host->index, MYCO_SIM_NO_HOST, 0, 0);

@@ -8,6 +8,8 @@
 #include "env/sim/calls.h"
 #include "env/sim/disk_damage.h"
 #include "env/sim/sim.h"
+#include "env/sim/store_requests.h"
+#include "env/sim/torn_disk.h"
 
 #define MYCO_SIM_EVENTS_PER_INSTANT_MAX 1000000 /* Maximum events at one virtual time. */
 #define MYCO_SIM_TRACE_TEXT_MAX         160
@@ -86,6 +88,10 @@ struct sim_volume {
     struct myco_sim_random random;
     struct myco_disk_latency latency;
     uint64_t hung_until_ns;
+    bool tears; /* See torn_disk.h. Without it, the remaining fields are unused. */
+    struct myco_list unsynced_names;
+    struct myco_buf freed_bytes; /* The start of the last deleted file that had a whole sector. */
+    struct myco_sim_tear_counts tear_counts;
 };
 
 /* One host's handle to a volume. It implements env/disk.h. */
@@ -96,6 +102,8 @@ struct sim_disk {
     struct myco_list pending_ops; /* operations in flight, oldest first */
     struct myco_list open_files;
     bool is_shared, unreachable;
+    struct myco_sim_interruption interruption;
+    struct myco_sim_store_fault store_fault;
 };
 
 /* ── Connections (link.c, flow.c) ── */
@@ -202,6 +210,7 @@ struct myco_sim {
     unsigned host_count;
     unsigned current_host; /* the host whose code is running, or MYCO_SIM_NO_HOST */
     struct sim_volume shared_volume;
+    struct myco_sim_store_usage store_usage;
     myco_sim_file_cb on_file_access;
     void *file_access_data;
     struct myco_map directed_links;
@@ -285,7 +294,16 @@ void myco__sim_report_access(struct sim_disk *disk, enum myco_sim_file_access ac
     const char *path, struct myco_slice bytes);
 void myco__sim_delete_file(struct sim_disk *disk, const char *path); /* Reports it too. */
 
+/* torn_disk.c */
+/* Returns whether the host is to crash before it syncs this change. */
+bool myco__sim_interrupts(struct sim_disk *disk, bool is_name_change, const char *path);
+void myco__sim_name_will_change(struct sim_volume *volume, const char *path);
+void myco__sim_sync_directory_of(struct sim_volume *volume, const char *path);
+void myco__sim_sync_all_directories(struct sim_volume *volume);
+void myco__sim_lose_unsynced_names(struct sim_volume *volume);
+
 /* volume.c */
+#define MYCO_SIM_SECTOR_SIZE 512
 /* The contents of one file. Open handles keep it alive after its path is deleted or replaced. */
 struct sim_inode {
     char *path;
@@ -305,6 +323,8 @@ size_t myco__sim_volume_find(const struct sim_volume *volume, const char *path, 
 struct sim_inode *myco__sim_inode_find(struct sim_volume *volume, const char *path);
 /* Creates an empty file at `path`, replacing any existing file. */
 struct sim_inode *myco__sim_inode_create(struct sim_volume *volume, const char *path);
+/* Enters a file at its path, which must be free, and takes a reference. */
+void myco__sim_inode_link(struct sim_volume *volume, struct sim_inode *inode);
 void myco__sim_inode_unlink(struct sim_volume *volume, const char *path);
 void myco__sim_inode_release(struct sim_volume *volume, struct sim_inode *inode);
 int myco__sim_inode_write(struct sim_volume *volume, struct sim_inode *inode, uint64_t offset,
@@ -332,6 +352,8 @@ struct sim_op {
     bool is_applied;  /* The disk operation took effect or failed, and `status` is set. */
     bool is_orphaned; /* Its process crashed, so it has no callback. */
     bool sync, unreachable;
+    bool is_interrupted; /* Its host is about to crash, after the operation has taken effect. */
+    int store_error;     /* From the disk's `store_fault`. */
     bool is_finished;    /* Only the callback remains to be run. */
     bool waits_for_sync; /* A hung disk delays this operation. */
     uint64_t started_ns;

@@ -3,11 +3,14 @@
  * A file's `data` is what readers see. Each unsynced write records both the old and the new bytes.
  * On a power failure, these writes are undone in reverse order and then replayed in order. Each is
  * randomly kept, lost, or torn so that only a prefix survives. A write can be lost while a later
- * one is kept.
+ * one is kept. On a volume that tears (torn_disk.h), each sector has its own fate instead.
  *
  * Data whose sync failed is also readable, but counts as clean.
  * It reaches the disk only if the same range is written and synced again. */
+#include "base/numbers.h"
 #include "env/sim/private.h"
+
+#define FREED_BYTES_MAX 65536
 
 struct unsynced_write {
     struct myco_list link;
@@ -26,6 +29,7 @@ void myco__sim_volume_init(struct sim_volume *volume, const struct myco_sim_disk
     uint64_t seed, uint64_t stream)
 {
     volume->options = *options;
+    myco_list_init(&volume->unsynced_names);
     myco_sim_random_init(&volume->random, seed, stream);
 }
 
@@ -71,6 +75,10 @@ void myco__sim_inode_release(struct sim_volume *volume, struct sim_inode *inode)
 {
     if (--inode->ref_count > 0) return;
     volume->used_bytes -= inode->size;
+    if (volume->tears && inode->size >= MYCO_SIM_SECTOR_SIZE) {
+        myco_buf_clear(&volume->freed_bytes);
+        myco_buf_bytes(&volume->freed_bytes, inode->data, min_u64(inode->size, FREED_BYTES_MAX));
+    }
     clear_unsynced_writes(inode);
     clear_stale_ranges(inode);
     myco_free(inode->data);
@@ -90,29 +98,36 @@ void myco__sim_inode_unlink(struct sim_volume *volume, const char *path)
     myco__sim_inode_release(volume, inode);
 }
 
-struct sim_inode *myco__sim_inode_create(struct sim_volume *volume, const char *path)
+void myco__sim_inode_link(struct sim_volume *volume, struct sim_inode *inode)
 {
-    struct sim_inode *inode = myco_alloc(sizeof(*inode));
-    inode->path = myco_strdup(path);
-    inode->ref_count = 1;
-    myco_list_init(&inode->unsynced_writes);
-    myco_list_init(&inode->failed_sync_ranges);
-    myco__sim_inode_unlink(volume, path);
+    inode->ref_count++;
     if (volume->count == volume->capacity) {
         volume->capacity = volume->capacity > 0 ? 2 * volume->capacity : 16;
         volume->inodes = myco_realloc(volume->inodes, volume->capacity * sizeof(*volume->inodes));
     }
-    size_t index = myco__sim_volume_find(volume, path, NULL);
+    size_t index = myco__sim_volume_find(volume, inode->path, NULL);
     memmove(volume->inodes + index + 1, volume->inodes + index,
         (volume->count - index) * sizeof(*volume->inodes));
     volume->inodes[index] = inode;
     volume->count++;
+}
+
+struct sim_inode *myco__sim_inode_create(struct sim_volume *volume, const char *path)
+{
+    struct sim_inode *inode = myco_alloc(sizeof(*inode));
+    inode->path = myco_strdup(path);
+    myco_list_init(&inode->unsynced_writes);
+    myco_list_init(&inode->failed_sync_ranges);
+    myco__sim_inode_unlink(volume, path);
+    myco__sim_inode_link(volume, inode);
     return inode;
 }
 
 void myco__sim_volume_close(struct sim_volume *volume)
 {
+    myco__sim_sync_all_directories(volume);
     while (volume->count > 0) myco__sim_inode_release(volume, volume->inodes[--volume->count]);
+    myco_buf_free(&volume->freed_bytes);
     myco_free(volume->inodes);
     volume->inodes = NULL;
     volume->capacity = 0;
@@ -262,10 +277,68 @@ static void lose_unsynced_writes(struct sim_volume *volume, struct sim_inode *in
     clear_unsynced_writes(inode);
 }
 
+/* Replays the first few of the unsynced writes that touch the sector at `start`. Returns false if
+ * any is lost. */
+static bool replay_sector(struct sim_volume *volume, struct sim_inode *inode, uint64_t start)
+{
+    MYCO_LIST_EACH_OF (const struct unsynced_write, write, &inode->unsynced_writes, link) {
+        uint64_t from = max_u64(start, write->offset);
+        uint64_t to = min_u64(start + MYCO_SIM_SECTOR_SIZE, write->offset + write->size);
+        to = min_u64(to, inode->size);
+        if (from >= to) continue;
+        if (myco_sim_random_chance(&volume->random, 400000)) return false;
+        memcpy(inode->data + from, write->bytes + (from - write->offset), to - from);
+    }
+    return true;
+}
+
+/* Lets a newly allocated sector show what a deleted file had at the same offset, or else noise. */
+static void fill_with_stale_data(struct sim_volume *volume, struct sim_inode *inode, uint64_t start)
+{
+    uint64_t end = min_u64(start + MYCO_SIM_SECTOR_SIZE, inode->size);
+    for (uint64_t at = start; at < end; at++)
+        inode->data[at] = at < volume->freed_bytes.size
+                              ? volume->freed_bytes.data[at]
+                              : (uint8_t)myco_sim_random_u64(&volume->random);
+}
+
+/* The file's size is metadata, which reaches the disk independently of its sectors. */
+static uint64_t draw_surviving_file_size(struct sim_volume *volume, uint64_t synced, uint64_t full)
+{
+    if (myco_sim_random_chance(&volume->random, 600000)) return full;
+    uint64_t size = myco_sim_random_between(&volume->random, synced, full);
+    return max_u64(synced, size - size % MYCO_SIM_SECTOR_SIZE);
+}
+
+static void tear_unsynced_sectors(struct sim_volume *volume, struct sim_inode *inode)
+{
+    uint64_t full_size = inode->size, first = UINT64_MAX, lost_count = 0;
+    MYCO_LIST_EACH_OF (const struct unsynced_write, write, &inode->unsynced_writes, link)
+        first = min_u64(first, write->offset - write->offset % MYCO_SIM_SECTOR_SIZE);
+    undo_unsynced_writes(volume, inode);
+    uint64_t synced_size = inode->size;
+    resize_file(volume, inode, draw_surviving_file_size(volume, synced_size, full_size));
+    bool shows_stale_data = myco_sim_random_chance(&volume->random, 500000);
+    for (uint64_t start = first; start < inode->size; start += MYCO_SIM_SECTOR_SIZE) {
+        bool is_stale = shows_stale_data && start >= synced_size &&
+                        myco_sim_random_chance(&volume->random, 300000);
+        if (is_stale) fill_with_stale_data(volume, inode, start);
+        bool survives = !is_stale && replay_sector(volume, inode, start);
+        volume->tear_counts.stale_sectors += is_stale;
+        volume->tear_counts.holes += survives ? lost_count : 0;
+        lost_count = survives ? 0 : lost_count + 1;
+    }
+    clear_unsynced_writes(inode);
+}
+
 void myco__sim_volume_lose_unsynced(struct sim_volume *volume)
 {
+    myco__sim_lose_unsynced_names(volume);
     for (size_t i = 0; i < volume->count; i++) {
-        lose_unsynced_writes(volume, volume->inodes[i]);
+        if (volume->tears && !myco_list_empty(&volume->inodes[i]->unsynced_writes))
+            tear_unsynced_sectors(volume, volume->inodes[i]);
+        else
+            lose_unsynced_writes(volume, volume->inodes[i]);
         revert_stale_ranges(volume->inodes[i]);
     }
 }

@@ -25,7 +25,7 @@ static const struct {
 
 #define FEATURES_NEEDING_STORE                                                                     \
     (SIM_BIT(OBJECT_LEVEL) | SIM_BIT(OFFLOADING) | SIM_BIT(BACKUP) | SIM_BIT(STORE_OUTAGE) |       \
-        SIM_BIT(STORE_BITS) | SIM_BIT(RESTORE))
+        SIM_BIT(STORE_BITS) | SIM_BIT(STORE_REQUESTS) | SIM_BIT(RESTORE))
 #define FEATURES_NEEDING_LUA (SIM_BIT(POLICY) | SIM_BIT(TOPOLOGY))
 
 /* The first feature of each pair requires the second, because it uses that feature's data. */

@@ -61,13 +61,25 @@ const struct http_limits *http_server_limits(const struct http_server *server)
     return &server->limits;
 }
 
+/* Returns whether the inbox has a route with the same ID. If so, that route takes the new limits. */
+static bool update_route(struct http_server *server, const struct http_route *update)
+{
+    struct http_route *route = server->routes;
+    while (route && (route->inbox != update->inbox || route->id != update->id)) route = route->next;
+    if (!route) return false;
+    route->body_size_max = update->body_size_max;
+    route->timeout_ms = update->timeout_ms;
+    return true;
+}
+
 bool http_server_add_route(struct http_server *server, struct http_route *route)
 {
     myco_mutex_lock(&server->lock);
-    bool was_added = http_route_add(&server->routes, route);
+    bool was_updated = update_route(server, route);
+    bool was_added = !was_updated && http_route_add(&server->routes, route);
     myco_mutex_unlock(&server->lock);
     if (!was_added) http_route_free(route);
-    return was_added;
+    return was_added || was_updated;
 }
 
 /* Removes one route of the inbox, or all if `id` is 0. */

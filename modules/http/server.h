@@ -27,7 +27,8 @@ struct http_server *http_server_open(const struct http_options *options, struct 
 void http_server_close(struct http_server *server, struct http_inbox *inbox);
 /* Returns the address that the server listens on. The server owns the string. */
 const char *http_server_address(const struct http_server *server);
-/* Takes ownership of `route`. Returns false if its path and method are already registered. */
+/* Takes ownership of `route`. Returns false if its path and method are already registered. If the
+ * inbox has a route with this ID, only changes that route's limits. */
 bool http_server_add_route(struct http_server *server, struct http_route *route);
 void http_server_remove_route(struct http_inbox *inbox, unsigned id);
 

@@ -179,7 +179,7 @@ static void check_entry(struct myco__lua_state *state, lua_State *L, lua_Debug *
     unsigned ticks = myco__watchdog_claim_ticks(watchdog);
     if (!ticks) return;
     if (limit->entry.abort_reason) {
-        limit->entry.library_steps += LIBRARY_STEPS_MAX / MYCO__WATCHDOG_REPORT_TICKS;
+        limit->entry.library_steps += LIBRARY_STEPS_MAX / (1000 / MYCO__WATCHDOG_TICK_MS);
         return;
     }
     limit->entry.held_ticks += ticks;
@@ -194,7 +194,7 @@ static void check_entry(struct myco__lua_state *state, lua_State *L, lua_Debug *
     } else if (limit->entry.held_ticks >= MYCO__WATCHDOG_REPORT_TICKS &&
                !limit->entry.was_reported) {
         limit->entry.was_reported = true;
-        push_traceback(L, "Lua code has blocked the event loop for a second or more", event);
+        push_traceback(L, "Lua code has blocked the event loop for half a second or more", event);
         myco__state_log(state, MYCO_LOG_WARN, lua_tostring(L, -1));
         lua_pop(L, 1);
     }

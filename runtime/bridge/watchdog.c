@@ -5,7 +5,7 @@
 
 #define LIMIT_TICKS_MIN 4
 /* If the hook has not run for this long, Lua is inside a C function. */
-#define C_CALL_REPORT_TICKS (MYCO__WATCHDOG_REPORT_TICKS + 2)
+#define C_CALL_REPORT_TICKS 12
 
 static void install_hook(struct myco__watchdog *watchdog, lua_State *L, int count)
 {

@@ -20,7 +20,7 @@
 #include "platform/thread.h"
 
 #define MYCO__WATCHDOG_TICK_MS      100
-#define MYCO__WATCHDOG_REPORT_TICKS 10
+#define MYCO__WATCHDOG_REPORT_TICKS 5 /* A node that is blocked for this long loses its lease. */
 
 struct myco__watchdog {
     struct myco_log *log;

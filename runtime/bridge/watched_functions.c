@@ -11,7 +11,7 @@
 #include "sandbox/lua_values.h"
 
 #define SENTINEL_METATABLE "mycorrizal.sentinel"
-/* Errors are not caught deeper than this, because unwinding nested calls of pcall() is quadratic. */
+/* An abort is not caught deeper than this, because unwinding nested calls of pcall() is quadratic. */
 #define CATCH_DEPTH_MAX 5000
 
 static const char sentinels_key; /* In the registry, for a map from each table to its sentinel */
@@ -26,7 +26,8 @@ static int finish_protected_call(lua_State *L, int status, lua_KContext handler_
 {
     if (status != LUA_OK && status != LUA_YIELD) {
         lua_Debug frame;
-        if (lua_getstack(L, CATCH_DEPTH_MAX, &frame)) return lua_error(L);
+        if (state_of(L)->limit.entry.abort_reason && lua_getstack(L, CATCH_DEPTH_MAX, &frame))
+            return lua_error(L);
         if (status == LUA_ERRMEM) myco__time_limit_explain(state_of(L), L);
         lua_pushboolean(L, false);
         lua_replace(L, (int)handler_count + 1);

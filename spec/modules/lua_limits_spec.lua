@@ -156,7 +156,7 @@ describe("the time limit of a node's Lua code", function()
   it("only reports a long C call #unix_tools", function()
     assert.matches("^survived", request [[os.execute "sleep 1.8" for _ = 1, 1000 do end return "survived"]])
     assert.matches("blocking the event loop in a C function", log())
-    assert.matches("handler:4: Lua code has blocked the event loop for a second[^\n]*traceback=", log())
+    assert.matches("handler:4: Lua code has blocked the event loop for half a second[^\n]*traceback=", log())
   end)
 
   it("does not count a pause of the process #unix_tools", function()

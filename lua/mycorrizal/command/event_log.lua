@@ -13,7 +13,7 @@ local KINDS <const> = {
   "septum.deleted", "septum.differs", "septum.renamed",
   "policy.applied", "policy.rolled_back", "policy.failed", "feature.activated", "store.away", "store.back",
   "store.restored", "node.reset", "keys.rotated",
-  "module.starting", "module.started", "module.failed", "module.reload_failed", "module.error",
+  "module.starting", "module.started", "module.failed", "module.reload_failed", "module.error", "election.failed",
   "workflow.started", "workflow.stopped", "workflow.failed", "workflow.returned", "workflow.moved",
 }
 

@@ -2,6 +2,7 @@
 #include "bridge/bind/bind.h"
 
 #include <inttypes.h>
+#include <lualib.h>
 #include <string.h>
 
 #include "base/hash.h"
@@ -269,6 +270,13 @@ static int log_error(lua_State *L)
     return 0;
 }
 
+/* address(value): returns a number that identifies a table, function or userdata while it lives. */
+static int push_address(lua_State *L)
+{
+    lua_pushinteger(L, (lua_Integer)(uintptr_t)lua_topointer(L, 1));
+    return 1;
+}
+
 /* note(subsystem, message): writes to the node's log at info level. */
 static int log_info(lua_State *L)
 {
@@ -416,7 +424,7 @@ int myco__open_core(lua_State *L)
         {"nearest", find_nearest_name}, {"check_subject", check_subject},
         {"spare_memory", enable_eager_memory_release}, {"settle_libraries", trim_library_memory},
         {"next_data", seek_next_data}, {"truncate", truncate_file}, {"wall_ms", push_wall_ms},
-        {NULL, NULL}};
+        {"address", push_address}, {"open_math", luaopen_math}, {NULL, NULL}};
     static const luaL_Reg *const tables[] = {myco__node_functions, myco__key_value_functions,
         myco__key_update_functions, myco__container_functions, myco__watch_functions,
         myco__loader_functions, myco__stream_functions, myco__pubsub_functions,

@@ -106,11 +106,11 @@ static int change_gossip_keys(lua_State *L)
     return myco__push_status(L, rc, &err);
 }
 
-/* module_event(node, name, event, reason or nil): records the event "module.EVENT". */
+/* module_event(node, name, event, reason or nil): records "module.EVENT", or "election.failed". */
 static int report_module_event(lua_State *L)
 {
     static const char *const events[] = {
-        "starting", "started", "failed", "reload_failed", "error", NULL};
+        "starting", "started", "failed", "reload_failed", "error", "election", NULL};
     myco__report_module(myco__check_node(L, 1), myco__check_text(L, 2),
         (unsigned)luaL_checkoption(L, 3, NULL, events), myco__optional_message(L, 4, ""));
     return 0;

@@ -409,8 +409,12 @@ static int on_host_function_call(struct myco_slice arguments, struct myco_reply 
     struct myco__callback *callback = data;
     if (!callback->state) return MYCO_ECLOSED;
     struct exposed_call exposed = {callback->function_ref, arguments, reply, 0};
-    int status = myco__state_enter(callback->state, protected_call_exposed, &exposed, NULL);
-    return status ? status : exposed.status;
+    struct myco_err err;
+    int status = myco__state_enter(callback->state, protected_call_exposed, &exposed, &err);
+    if (!status) return exposed.status;
+    /* myco_call() reports this text. Without memory for it, the caller gets only the status. */
+    (void)myco_reply_set(reply, myco_str(err.message));
+    return status;
 }
 
 static int on_unexposed_call(struct myco_slice arguments, struct myco_reply *reply, void *data)

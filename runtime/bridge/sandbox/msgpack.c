@@ -224,6 +224,8 @@ struct msgpack_encoder {
     struct myco_buf *out;
     const char *error;
     struct budget budget;
+    bool
+        calls_pairs; /* Not for the limited results of policies, which are validated as they are. */
 };
 
 static int sink_write(void *data, const char *bytes, size_t size)
@@ -309,15 +311,41 @@ static void pack_map(lua_State *L, int index, struct msgpack_encoder *sink, int 
     lua_settop(L, keys - 1);
 }
 
+/* Pushes a plain table with the entries that the __pairs function on top of the stack returns. */
+static void push_pairs(lua_State *L, int index)
+{
+    lua_newtable(L);
+    lua_insert(L, -2);
+    int copy = lua_gettop(L) - 1;
+    lua_pushvalue(L, index);
+    lua_call(L, 1, 3); /* The iterator, its state and the first key */
+    for (;;) {
+        for (int i = 1; i <= 3; i++) lua_pushvalue(L, copy + i);
+        lua_call(L, 2, 2);
+        if (lua_isnil(L, -2)) break;
+        lua_copy(L, -2, copy + 3);
+        lua_rawset(L, copy);
+    }
+    lua_settop(L, copy);
+}
+
 static void pack_table(lua_State *L, int index, struct msgpack_encoder *sink, int depth)
 {
     size_t item_count;
-    if (depth > MYCO_MSGPACK_DEPTH_MAX || !lua_checkstack(L, 16))
+    if (depth > MYCO_MSGPACK_DEPTH_MAX || !lua_checkstack(L, 16)) {
         sink->error = "a table is nested too deeply, or contains itself";
-    else if (is_array(L, index, &item_count))
+        return;
+    }
+    int top = lua_gettop(L);
+    if (sink->calls_pairs && luaL_getmetafield(L, index, "__pairs") != LUA_TNIL) {
+        push_pairs(L, index);
+        index = lua_gettop(L);
+    }
+    if (is_array(L, index, &item_count))
         pack_array(L, index, item_count, sink, depth);
     else
         pack_map(L, index, sink, depth);
+    lua_settop(L, top);
 }
 
 static void pack_value(lua_State *L, int index, struct msgpack_encoder *sink, int depth)
@@ -345,7 +373,8 @@ static void pack_value(lua_State *L, int index, struct msgpack_encoder *sink, in
 static bool encode(
     lua_State *L, int index, struct myco_buf *out, struct budget budget, const char **error)
 {
-    struct msgpack_encoder sink = {.out = out, .budget = budget};
+    struct msgpack_encoder sink = {
+        .out = out, .budget = budget, .calls_pairs = budget.left == SIZE_MAX};
     msgpack_packer_init(&sink.packer, out, sink_write);
     pack_value(L, lua_absindex(L, index), &sink, 0);
     *error = sink.error;

@@ -39,7 +39,7 @@ struct myco_placement_policy_settings myco__contract_placement_settings(lua_Stat
         luaL_error(L, "the field 'fail_closed' must be true or false");
     settings.fail_closed = lua_toboolean(L, -1);
     type = lua_getfield(L, policy, "measure_ms");
-    lua_Integer measure_ms = lua_isinteger(L, -1) ? lua_tointeger(L, -1) : 0;
+    lua_Integer measure_ms = type == LUA_TNUMBER ? lua_tointeger(L, -1) : 0;
     if (type != LUA_TNIL && (measure_ms < 1000 || measure_ms > 3600000))
         luaL_error(L, "the field 'measure_ms' must be an integer between 1000 and 3600000");
     settings.measure_ms = (uint32_t)measure_ms;

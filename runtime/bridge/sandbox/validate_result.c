@@ -134,10 +134,15 @@ static void check_field_range(
     lua_State *L, int result, const char *field, lua_Integer low, lua_Integer high)
 {
     lua_getfield(L, result, field);
-    if (!lua_isinteger(L, -1))
+    int is_integer;
+    lua_Integer value = lua_tointegerx(L, -1, &is_integer);
+    if (!is_integer || lua_type(L, -1) != LUA_TNUMBER)
         luaL_error(
             L, "invalid policy result: %s is a %s, not an integer", field, luaL_typename(L, -1));
-    lua_Integer value = lua_tointeger(L, -1);
+    if (!lua_isinteger(L, -1)) { /* Such as 2000 / 2. The result's readers expect an integer. */
+        lua_pushinteger(L, value);
+        lua_setfield(L, result, field);
+    }
     if (value < low || value > high)
         luaL_error(L, "invalid policy result: %s is %I, but must be from %I to %I", field, value,
             low, high);
@@ -488,7 +493,8 @@ static void check_sharding_policy_result(lua_State *L, int input, int result)
     if (shard_count < 1 || shard_count > MYCO_SHARDS_MAX)
         luaL_error(L, "the policy's input field 'hyphae' (the shard count) must be from 1 to %d",
             MYCO_SHARDS_MAX);
-    int rc = myco__msgpack_pack(L, result, &packed_result, &error)
+    int rc = myco__msgpack_pack_limited(
+                 L, result, &packed_result, MYCO_SANDBOX_RESULT_VALUES_MAX, &error)
                  ? myco_sharding_compile(
                        myco_buf_as_slice(&packed_result), (uint32_t)shard_count, &table, &err)
                  : myco_err(&err, MYCO_EPOLICY, "the policy's result cannot be encoded: %s", error);

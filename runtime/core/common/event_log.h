@@ -86,6 +86,8 @@ struct myco_env;
  *   `reason` gives the cause.
  * - module.error: A handler, a task or the stop function of a script or module raised the error in
  *   the field `reason`. After 200 errors of a module, the node records one per minute.
+ * - election.failed: The Lua function on_gained of this node, which is the leader, failed with the
+ *   error in the field `reason`. It runs again after a delay.
  * - workflow.started: A workflow started.
  * - workflow.stopped: A workflow stopped.
  * - workflow.failed: A workflow failed. The field `reason` gives the cause.
@@ -139,6 +141,7 @@ struct myco_env;
     X(MODULE_FAILED, "module.failed", WARN, "lua", EVENTS_MODULE)                                  \
     X(MODULE_RELOAD_FAILED, "module.reload_failed", WARN, "lua", EVENTS_MODULE)                    \
     X(MODULE_ERROR, "module.error", DEBUG, "lua", EVENTS_MODULE)                                   \
+    X(ELECTION_FAILED, "election.failed", WARN, "lua", EVENTS_ELECTION)                            \
     X(WORKFLOW_STARTED, "workflow.started", INFO, "workflow", EVENTS_WORKFLOW)                     \
     X(WORKFLOW_STOPPED, "workflow.stopped", INFO, "workflow", EVENTS_WORKFLOW)                     \
     X(WORKFLOW_FAILED, "workflow.failed", WARN, "workflow", EVENTS_WORKFLOW)                       \

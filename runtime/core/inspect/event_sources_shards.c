@@ -235,11 +235,13 @@ void myco_core_report_workflow(
 void myco_core_report_module(
     struct myco_core *core, const char *name, unsigned event, const char *reason)
 {
-    static const char *const phrases[] = {
-        "is starting", "started", "failed: ", "was not reloaded: ", "raised an error: "};
+    static const char *const phrases[] = {"is starting", "started",
+        "failed: ", "was not reloaded: ", "raised an error: ", "has a leader whose work failed: "};
     struct event_builder builder = event_builder(MYCO_EVENT_MODULE_STARTING + event, name);
     if (*reason) event_add_text(&builder, "reason", reason);
     if (builder.kind == MYCO_EVENT_MODULE_FAILED || builder.kind == MYCO_EVENT_MODULE_RELOAD_FAILED)
         MYCO_METRIC_ADD(core->env->metrics, MODULE_FAILURES, 1);
-    event_log_emit(core->event_log, &builder, "module %s %s%s", name, phrases[event], reason);
+    event_log_emit(core->event_log, &builder, "%s %s %s%s",
+        builder.kind == MYCO_EVENT_ELECTION_FAILED ? "election" : "module", name, phrases[event],
+        reason);
 }

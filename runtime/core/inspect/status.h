@@ -11,8 +11,8 @@ struct event_follower *myco_core_follow_events(
  * "returned" (to the previous version) on a daemon. `reason` is a message or "". */
 void myco_core_report_workflow(
     struct myco_core *core, const char *name, const char *event, const char *reason);
-/* Records an event of a script or module. `event` is the position of its kind among the kinds
- * "module.…" (core/common/event_log.h). `reason` is a message or "". */
+/* Records an event of Lua code. `event` is the position of its kind, from "module.starting" to
+ * "election.failed" (core/common/event_log.h). `reason` is a message or "". */
 void myco_core_report_module(
     struct myco_core *core, const char *name, unsigned event, const char *reason);
 /* Traces a read or write of `key` through the cluster. See myco_trace_async(). */

@@ -88,8 +88,12 @@ int myco_call(struct myco *node, const char *name, struct myco_slice arguments,
     struct myco_reply reply = {0};
     int rc = function->cb(arguments, &reply, function->data);
     if (rc) {
+        bool has_message = rc == MYCO_ELUA && reply.bytes.size; /* See bridge/bind/node.c. */
+        struct myco_slice message =
+            has_message ? myco_buf_unchecked_slice(&reply.bytes) : myco_str(myco_strerror(rc));
+        myco_err(err, rc, "%s: %.*s", name, (int)message.size, (const char *)message.data);
         myco_buf_free(&reply.bytes);
-        return myco_err(err, rc, "%s: %s", name, myco_strerror(rc));
+        return rc;
     }
     static const uint8_t nil = 0xc0;
     if (!reply.bytes.size) myco_buf_bytes(&reply.bytes, &nil, 1);

@@ -54,7 +54,7 @@ static size_t list_reachable(const struct myco_test *test, unsigned from, uint64
 void node_test_count_module_event(struct myco *node, unsigned event_kind)
 {
     struct node_test *run = node->test;
-    if (!run || event_kind == MYCO_EVENT_MODULE_ERROR) return;
+    if (!run || event_kind >= MYCO_EVENT_MODULE_ERROR) return;
     if (event_kind == MYCO_EVENT_MODULE_STARTING) {
         run->starting_modules++;
         run->start_deadline_ns = 0;

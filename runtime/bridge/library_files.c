@@ -34,7 +34,8 @@ enum myco__code_kind myco__code_kind(lua_State *L, lua_Debug *frame)
     if (frame->source[0] != '@')
         return frame->what[0] == 'C' ? MYCO__CODE_LIBRARY : MYCO__CODE_USER;
     const char *path = frame->source + 1;
-    if (strstr(path, "mycorrizal/task.lua") || strstr(path, "mycorrizal/io/loop.lua"))
+    if (strstr(path, "mycorrizal/task.lua") || strstr(path, "mycorrizal/util/scheduler.lua") ||
+        strstr(path, "mycorrizal/io/loop.lua"))
         return MYCO__CODE_SCHEDULER;
     bool is_ours = strncmp(path, "mycorrizal/", strlen("mycorrizal/")) == 0 ||
                    is_in_directory(L, path, OVERRIDE_DIR_KEY) ||

@@ -1,5 +1,6 @@
 /* Validates policy results, with one function for each kind (see consensus/state/policy.h). */
 #include "sandbox/validate_result.h"
+#include "sandbox/sandbox.h"
 
 #include <lauxlib.h>
 #include <string.h>

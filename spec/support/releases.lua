@@ -8,17 +8,22 @@ local M <const> = {}
 --- The release from which the specs upgrade. SPEC_RELEASE selects an older one.
 M.PREVIOUS = os.getenv "SPEC_RELEASE" or "0.4.0"
 
-local previous_program
+local programs <const> = {}
 
---- Returns the options for the real previous release. The first call in a clone builds it.
-function M.previous()
-  if not previous_program then
-    local process <const> = helper.spawn { "scripts/previous-release", M.PREVIOUS }
+--- Returns the path of a release's `mycorrizal`. The first call in a clone builds it.
+---@param version string
+---@return string
+function M.program_of(version)
+  if not programs[version] then
+    local process <const> = helper.spawn { "scripts/previous-release", version }
     assert(process:wait_end() == 0, process.err)
-    previous_program = process.out:match "[^\n]+"
+    programs[version] = process.out:match "[^\n]+"
   end
-  return { program = previous_program }
+  return programs[version]
 end
+
+--- Returns the options for the real previous release.
+function M.previous() return { program = M.program_of(M.PREVIOUS) } end
 
 --- Returns the options for this build with other features: its own that are below `features.below` (default: all),
 --- and the numbers in the string `features.added`.

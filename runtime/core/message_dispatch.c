@@ -13,6 +13,7 @@
 #include "core/member/member.h"
 #include "core/object_store/same_store_proof.h"
 #include "core/replication/replication.h"
+#include "core/serve/write_receipts.h"
 #include "core/stream/stream.h"
 #include "route/route.h"
 #include "stream/pubsub/bus.h"
@@ -89,6 +90,7 @@ static void on_message(uint64_t peer, uint8_t type, struct myco_slice payload, v
         if (!core_idle_buffer_request(core, peer, payload)) core_serve_request(core, peer, payload);
         return;
     case MYCO_MESSAGE_RESPONSE: core_ops_on_response(core, peer, payload); return;
+    case MYCO_MESSAGE_RELEASE: core_receipts_on_release(core, payload); return;
     case MYCO_MESSAGE_INTEREST:
     case MYCO_MESSAGE_PUBLISH:
     case MYCO_MESSAGE_PUBLISH_ONCE:

@@ -42,6 +42,9 @@ void sim_marks_on_trace(const struct sim_node *node, const char *event, uint64_t
 {
     struct sim_world *world = node->world;
     if (strcmp(event, "out of order") == 0) sim_reach(world, SIM_MARK_OUT_OF_ORDER);
+    if (strcmp(event, "release") == 0) sim_reach(world, SIM_MARK_RESULT_RELEASED);
+    if (strcmp(event, "read follows unsettled") == 0)
+        sim_reach(world, SIM_MARK_READ_FOLLOWED_UNSETTLED);
     if (strcmp(event, "attempt follows") == 0) sim_reach(world, SIM_MARK_SETTLED_RESHARDED);
     if (strcmp(event, "attempt") != 0) return;
     bool is_revoked = a, has_caller = b;

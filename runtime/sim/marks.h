@@ -47,6 +47,8 @@
     X(SETTLED_RESHARDED, "write-settled-on-new-shard", "shortcuts,reshard,partition")              \
     X(SETTLED_UPGRADED, "write-settled-after-upgrade", "upgrade,crash")                            \
     X(ROLLED_BACK, "node-rolled-back-during-hold", "upgrade,swarm")                                \
+    X(RESULT_RELEASED, "kept-result-released", "shortcuts")                                        \
+    X(READ_FOLLOWED_UNSETTLED, "read-sent-after-unsettled-write", "shortcuts,pause")               \
     X(CALL_SETTLED, "call-outcome-settled", "shortcuts,crash")                                     \
     X(READ_AFTER_UNKNOWN, "read-after-unknown-outcome", "shortcuts")                               \
     X(OUT_OF_ORDER, "write-refused-before-its-predecessor", "shortcuts")                           \

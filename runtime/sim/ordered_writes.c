@@ -184,6 +184,26 @@ static struct myco_change begin_write(const struct writer *writer, unsigned time
         .if_absent = random_below(writer->workload, 5) == 0};
 }
 
+static void on_touched(const struct myco_result *result, void *data)
+{
+    struct write *touch = data;
+    sim_check_outcome_is_known(touch->deadline, result);
+    touch->key->workload->in_flight--;
+}
+
+/* The result of this write is the whole value, which the shard must keep until the caller has it. */
+static void touch_key(const struct writer *writer)
+{
+    struct sim_ordered_writes *workload = writer->workload;
+    unsigned timeout_ms = random_timeout_ms(workload);
+    struct write *touch = sim_alloc(workload->world, sizeof *touch);
+    struct myco_change change = {.kind = MYCO_CHANGE_TOUCH, .key = myco_str(writer->key->name)};
+    *touch = (struct write){writer->key, .deadline = sim_deadline_of(writer->node, timeout_ms)};
+    workload->in_flight++;
+    myco_core_change(writer->node->core, workload->handle.septum.id, &change, timeout_ms, NULL,
+        on_touched, touch);
+}
+
 static void write_asynchronously(const struct writer *writer)
 {
     struct sim_ordered_writes *workload = writer->workload;
@@ -253,6 +273,7 @@ static void run_writer(void *data)
     bool has_burst = random_below(workload, 3) == 0;
     for (uint64_t i = has_burst ? 1 + random_below(workload, BURST_MAX) : 0; i > 0; i--)
         write_asynchronously(writer);
+    if (has_burst && random_below(workload, 2)) touch_key(writer);
     if (has_burst && random_below(workload, 2))
         schedule_writer(writer, THINK_TIME_NS_MAX / 10);
     else

@@ -5,6 +5,7 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "base/slice.h"
 #include "store/shard_internal.h"
 #include "store/table_lookup.h"
 
@@ -112,4 +113,21 @@ void myco__pending_writes_free(struct myco_shard *shard)
     myco_free(shard->pending_index);
     shard->pending_index = NULL;
     shard->index_size = 0;
+}
+
+bool myco_shard_has_pending_write(
+    const struct myco_shard *shard, struct myco_slice first, const struct myco_slice *end)
+{
+    for (size_t i = shard->log.applied_count; i < shard->log.count; i++) {
+        const struct myco__record *record = myco__log_at(&shard->log, i);
+        if (myco__is_large_write(record)) return true; /* Its later records may not exist yet. */
+        for (uint32_t j = 0; j < record->change_count; j++) {
+            struct myco_slice key = record->changes[j].write->key;
+            int order = myco_key_compare(key, first);
+            if (end == NULL ? order == 0
+                            : order >= 0 && (end->size == 0 || myco_key_compare(key, *end) < 0))
+                return true;
+        }
+    }
+    return false;
 }

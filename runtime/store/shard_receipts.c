@@ -5,8 +5,9 @@
  * Log records, snapshots and resharding share one encoding, in which n is a varint:
  *
  *     for each client:  u64 client │ u64 floor │ n count │ count × receipt
- *     receipt:          n sequence - floor │ u8 -status │ n version │ n size │ result
+ *     receipt:          n sequence - floor │ u8 -status │ [n keep_s] │ n version │ n size │ result
  *
+ * With the feature `receipt_expiry`, the flag HAS_KEEP_TIME in the status byte announces `keep_s`.
  * If status and version are both 0, the version is the offset of the record. The floor of client 0
  * applies to all clients. */
 #include <string.h>
@@ -24,10 +25,14 @@
 #define IDLE_CLIENTS_MAX   64
 #define IDLE_SEQUENCES     (UINT64_C(3600000) * MYCO_SEQUENCES_PER_MS) /* One hour. */
 #define SMALL_CAPACITY     32 /* An array of entries that is no larger never shrinks. */
+#define HAS_KEEP_TIME      0x80
+#define UNSTATED_KEEP_S    60 /* For a larger result whose client has not stated its timeout. */
 
 struct entry {
     uint64_t sequence, offset, version;
-    int status;
+    uint8_t negated_status;
+    bool has_stated_keep_time;
+    uint16_t keep_s; /* The time until the result is dropped, or 0 if it stays. */
     uint32_t size;
     union {
         uint8_t bytes[INLINE_RESULT_SIZE];
@@ -49,11 +54,18 @@ static struct myco_slice result_of(const struct entry *entry)
         entry->size);
 }
 
+static void free_result(struct myco__receipts *table, struct client *client, struct entry *entry)
+{
+    client->bytes -= entry->size;
+    table->bytes -= entry->size;
+    if (entry->size > INLINE_RESULT_SIZE) myco_free(entry->result.pointer);
+}
+
 static void free_entry(struct myco__receipts *table, struct client *client, struct entry *entry)
 {
-    client->bytes -= ENTRY_BYTES + entry->size;
-    table->bytes -= ENTRY_BYTES + entry->size;
-    if (entry->size > INLINE_RESULT_SIZE) myco_free(entry->result.pointer);
+    client->bytes -= ENTRY_BYTES;
+    table->bytes -= ENTRY_BYTES;
+    free_result(table, client, entry);
 }
 
 /* Moves the entries to the start of an array with room for as many again. */
@@ -177,6 +189,7 @@ static void add_entry(struct myco__receipts *table, struct client *client, struc
     }
     if (result.size > 0) memcpy(bytes, result.data, result.size);
     entry.size = (uint32_t)result.size;
+    if (entry.keep_s == 0 && entry.size > INLINE_RESULT_SIZE) entry.keep_s = UNSTATED_KEEP_S;
     uint32_t index = search_entries(client, entry.sequence);
     memmove(&client->entries[index + 1], &client->entries[index],
         (client->end++ - index) * sizeof entry);
@@ -234,10 +247,45 @@ int myco_shard_find_receipt(const struct myco_shard *shard, uint64_t client_id, 
     const struct entry *entry = client != NULL ? find_entry(client, sequence) : NULL;
     receipt->floor = client != NULL && client->floor > table->floor ? client->floor : table->floor;
     if (entry == NULL) return sequence < receipt->floor ? MYCO_ECOMPACTED : MYCO_ENOTFOUND;
-    receipt->status = entry->status;
+    receipt->status = -entry->negated_status;
+    receipt->is_committed = entry->offset <= shard->log.applied;
     receipt->version = entry->version;
     receipt->result[0] = result_of(entry);
     return 0;
+}
+
+bool myco_shard_age_results(struct myco_shard *shard)
+{
+    struct myco__receipts *table = &shard->log.receipts;
+    bool has_results = false;
+    MYCO_MAP_EACH (struct client, client, &table->clients) {
+        for (uint32_t i = client->first; i < client->end; i++) {
+            struct entry *entry = &client->entries[i];
+            if (entry->keep_s > 1) {
+                entry->keep_s--;
+                has_results = true;
+            } else if (entry->keep_s == 1) {
+                free_result(table, client, entry);
+                *entry = (struct entry){entry->sequence, entry->offset, entry->version,
+                    .negated_status = -MYCO_ECOMPACTED};
+            }
+        }
+    }
+    return has_results;
+}
+
+bool myco_shard_has_result_below(const struct myco_shard *shard, uint64_t client_id, uint64_t floor)
+{
+    const struct client *client = myco_map_get(&shard->log.receipts.clients, client_id);
+    if (client == NULL) return false;
+    for (uint32_t i = client->first; i < client->end && client->entries[i].sequence < floor; i++)
+        if (client->entries[i].keep_s > 0) return true;
+    return false;
+}
+
+size_t myco_shard_receipts_bytes(const struct myco_shard *shard)
+{
+    return shard->log.receipts.bytes;
 }
 
 uint64_t myco_shard_receipts_offset(const struct myco_shard *shard)
@@ -256,7 +304,8 @@ static uint8_t *put_client(uint8_t *to, uint64_t id, uint64_t floor, uint32_t co
 static uint8_t *put_entry(uint8_t *to, const struct entry *entry, uint64_t floor)
 {
     to = myco__varint_encode(to, entry->sequence - floor);
-    *to++ = (uint8_t)-entry->status;
+    *to++ = entry->negated_status | (entry->has_stated_keep_time ? HAS_KEEP_TIME : 0);
+    if (entry->has_stated_keep_time) to = myco__varint_encode(to, entry->keep_s);
     return myco__varint_encode(myco__varint_encode(to, entry->version), entry->size);
 }
 
@@ -269,7 +318,9 @@ void myco__receipt_encode(const struct myco_shard *shard, const struct myco_rece
     bool has_result = has_entry && size <= (is_cache ? INLINE_RESULT_SIZE : MYCO__RESULT_SIZE_MAX);
     struct entry entry = {.sequence = receipt->sequence,
         .version = version,
-        .status = has_result ? status : MYCO_ECOMPACTED,
+        .negated_status = (uint8_t)(has_result ? -status : -MYCO_ECOMPACTED),
+        .has_stated_keep_time = receipt->keep_s > 0 && has_result && !is_cache,
+        .keep_s = receipt->keep_s,
         .size = has_result ? (uint32_t)size : 0};
     uint8_t *end = put_client(out->head, receipt->client, receipt->floor, has_entry);
     if (has_entry) end = put_entry(end, &entry, receipt->floor);
@@ -331,12 +382,15 @@ static void read_client(struct myco__receipts *table, struct myco_reader *in, ui
     for (; count > 0 && !in->failed; count--) {
         uint64_t distance = myco_varint_read(in);
         struct entry entry = {.sequence = floor + distance, .offset = offset};
-        entry.status = -(int)myco_read_u8(in);
+        uint8_t status_byte = myco_read_u8(in);
+        entry.negated_status = status_byte & ~HAS_KEEP_TIME;
+        entry.has_stated_keep_time = status_byte & HAS_KEEP_TIME;
+        if (entry.has_stated_keep_time) entry.keep_s = (uint16_t)myco_varint_read(in);
         entry.version = myco_varint_read(in);
         uint64_t size = myco_varint_read(in);
         if (distance > MYCO__OFFSET_MAX || size > MYCO__RESULT_SIZE_MAX) in->failed = true;
         struct myco_slice result = myco_read_bytes(in, (size_t)size);
-        if (entry.status == 0 && entry.version == 0) entry.version = offset;
+        if (entry.negated_status == 0 && entry.version == 0) entry.version = offset;
         if (client != NULL && !in->failed) add_entry(table, target, entry, result);
     }
     if (client == NULL) return;

@@ -8,6 +8,9 @@
  * receipts below the floor, and never accepts a write below it. To stay within its limits, the
  * shard can raise a floor itself.
  *
+ * A result with a value is also dropped once the client's timeout has passed. Each replica counts
+ * that time by itself, and starts again after a restart.
+ *
  * Only log receipts if the cluster feature `receipts` is active. */
 #pragma once
 
@@ -24,7 +27,8 @@ struct myco_receipt {
     int status;
     uint64_t version;
     struct myco_slice result[2]; /* The caller's own bytes. They are stored as one piece. */
-    uint16_t keep_s; /* If not 0, the result expires after this time. Needs `receipt_expiry`. */
+    uint16_t keep_s;   /* If not 0, the result expires after this time. Needs `receipt_expiry`. */
+    bool is_committed; /* Set by myco_shard_find_receipt(). */
     bool keeps_rejection; /* If a condition fails, the receipt is logged by itself. */
 };
 
@@ -39,17 +43,17 @@ int myco_shard_write_with_receipt(struct myco_shard *shard, const struct myco_wr
 int myco_shard_find_receipt(const struct myco_shard *shard, uint64_t client, uint64_t sequence,
     struct myco_receipt *receipt);
 
-/* Counts `elapsed_s` against the time for which results are kept, and drops the expired ones. Their
+/* Counts one second against the time for which results are kept, and drops the expired ones. Their
  * receipts stay, with the status ECOMPACTED. Returns whether any result has yet to expire. */
-bool myco_shard_expire_results(struct myco_shard *shard, unsigned elapsed_s);
+bool myco_shard_age_results(struct myco_shard *shard);
 /* Returns whether a result that has yet to expire belongs to one of the client's writes below `floor`. */
 bool myco_shard_has_result_below(const struct myco_shard *shard, uint64_t client, uint64_t floor);
 size_t myco_shard_receipts_bytes(const struct myco_shard *shard);
 
-struct myco_key_range;
-/* Returns whether an uncommitted write may change a key in the range. */
-bool myco_shard_has_pending_write_in(
-    const struct myco_shard *shard, const struct myco_key_range *range);
+/* Returns whether an uncommitted write changes a key from `first` up to, but excluding, `*end`. An
+ * empty `*end` sets no limit. If `end` is NULL, the range has only the key `first`. */
+bool myco_shard_has_pending_write(
+    const struct myco_shard *shard, struct myco_slice first, const struct myco_slice *end);
 
 /* For resharding: returns a number that rises whenever a record with receipts is logged. */
 uint64_t myco_shard_receipts_offset(const struct myco_shard *shard);

@@ -148,7 +148,7 @@
         "schedules that skip overlapping runs")                                                    \
     X(GROUP_TAKEOVER, 69, 1, "group_takeover",                                                     \
         "Keeps ordered consumer groups in order when a partition gets a new primary")              \
-    X(RECEIPT_EXPIRY, 70, 0, "receipt_expiry",                                                     \
+    X(RECEIPT_EXPIRY, 70, 1, "receipt_expiry",                                                     \
         "Frees the kept result of a write once its caller has it or has timed out, and lets "      \
         "reads pass unsettled writes to other keys")
 

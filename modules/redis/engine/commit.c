@@ -63,7 +63,8 @@ static bool needs_receipt_for_messages(const struct redis_run *run)
            myco_state_feature(run->host->state, MYCO_FEATURE_RECEIPTS);
 }
 
-int redis_commit(struct redis_run *run, size_t done_size, const struct core_token *token)
+int redis_commit(struct redis_run *run, size_t done_size, const struct myco_buf *kept_reply,
+    const struct core_token *token)
 {
     static const struct myco_write barrier = {.op = MYCO_OP_NOOP};
     bool is_read_only = !run->pending.write_count;
@@ -90,7 +91,9 @@ int redis_commit(struct redis_run *run, size_t done_size, const struct core_toke
         .is_read_only = is_read_only,
         .executed_command_bytes = done_size,
         .reply = &run->reply,
-        .effects = &run->commit_effects};
+        .effects = &run->commit_effects,
+        .kept_reply = kept_reply,
+        .kept_command_bytes = run->kept.command_bytes};
     rc = redis_core.commit(run->shard.replica, &outcome, token);
     if (!is_read_only) run->pending.writes[0].view = NULL;
     return rc;

@@ -135,7 +135,10 @@ bool redis_lookup(struct redis_run *run, struct myco_slice key, struct redis_ent
         if (redis_is_past(run, myco_key_deadline_ms(entry->container, 0))) entry->container = NULL;
         return entry->container != NULL;
     }
-    if (!run->sees_uncommitted) exists = find_committed(run, key, &item);
+    if (run->follows_unsettled && myco_shard_has_pending_write(run->shard.shard, key, NULL))
+        run->status = MYCO_EUNAVAILABLE;
+    else if (!run->sees_uncommitted)
+        exists = find_committed(run, key, &item);
     if (run->status) return false;
     if (run->sees_uncommitted) {
         exists = redis_core.find_latest(run->host->core, run->shard.replica, key, &item);

@@ -3,7 +3,11 @@
  * Commands that do not fit into the record are left for the caller to resend. A read-only run sees
  * committed data and replies at once, unless it meets an expiry that is not committed yet. Other
  * runs also see uncommitted writes, and reply once their record or, if they wrote nothing, the data
- * they read is committed (as in core/serve/atomic_update_apply.c). */
+ * they read is committed (as in core/serve/atomic_update_apply.c).
+ *
+ * The record's receipt has the replies for a caller that loses them, but not those of reads. Reads
+ * before the first write become a run of their own, and the caller repeats those after the last.
+ * A read between two writes cannot be repeated in its place, so a large reply becomes an error. */
 #include "redis/engine/run.h"
 
 #include "mycorrizal_redis.h"
@@ -25,6 +29,8 @@
 #define RUN_ALLOC_BYTES_MAX      (16u * 1024 * 1024) /* bytes of temporary values */
 #define INITIAL_REPLY_SIZE       1000                /* small enough for malloc's caches */
 #define WORK_UNITS_PER_ITERATION 1000000 /* units of work per event-loop iteration: about 10 ms */
+#define KEPT_READ_BYTES_MAX      64
+#define LOST_REPLY               "-TRYAGAIN reply was lost\r\n"
 #define NO_COMMAND_LIMIT         UINT32_MAX
 
 void redis_run_free(struct redis_run *run)
@@ -34,6 +40,7 @@ void redis_run_free(struct redis_run *run)
     redis_run_free_command_resources(run);
     myco_buf_free(&run->reply);
     myco_buf_free(&run->commit_effects);
+    if (run->kept.large_reads.data) myco_buf_free(&run->kept.large_reads);
     if (run->report_flags) myco_buf_free(&run->script_calls);
 }
 
@@ -72,6 +79,11 @@ static void run_command(struct redis_run *run, struct myco_buf *out, enum redis_
         return;
     }
     if (!redis_charge(run, 20 + 10 * (uint64_t)count)) return;
+    if (run->follows_unsettled && redis_specs[command].flags & REDIS_ALL_KEYS &&
+        myco_shard_has_pending_write(run->shard.shard, myco_str(""), &(struct myco_slice){0})) {
+        run->status = MYCO_EUNAVAILABLE;
+        return;
+    }
     struct redis_savepoint outer_savepoint = redis_pending_savepoint(&run->pending);
     size_t outer_effects_start = run->command_effects_offset;
     uint32_t call_number = ++run->started_command_count;
@@ -118,6 +130,43 @@ static bool is_run_full(const struct redis_run *run)
            run->keyspace.allocated_size >= RUN_ALLOC_BYTES_MAX;
 }
 
+static bool has_command_had_effect(const struct redis_run *run)
+{
+    return run->pending.write_count > run->pending.savepoint.count || run->pending.undo_count ||
+           run->commit_effects.size > run->command_effects_offset;
+}
+
+/* Notes the reply of a command of a pipeline. Returns false if the run must end before it. */
+static bool note_reply(
+    struct redis_run *run, size_t reply_start, size_t command_end, bool has_effect)
+{
+    struct redis_kept_reply *kept = &run->kept;
+    if (has_effect) {
+        if (!kept->command_bytes && reply_start > KEPT_READ_BYTES_MAX) return false;
+        kept->reply_size = run->reply.size;
+        kept->command_bytes = command_end;
+    } else if (kept->command_bytes && run->reply.size - reply_start > KEPT_READ_BYTES_MAX) {
+        myco_buf_u32(&kept->large_reads, (uint32_t)reply_start);
+        myco_buf_u32(&kept->large_reads, (uint32_t)(run->reply.size - reply_start));
+    }
+    return true;
+}
+
+/* Copies the replies for the receipt. A report of `report_size` bytes precedes them. */
+static void copy_kept_reply(const struct redis_run *run, size_t report_size, struct myco_buf *out)
+{
+    struct myco_reader reads = myco_reader(run->kept.large_reads.data, run->kept.large_reads.size);
+    size_t copied = 0, end = report_size + run->kept.reply_size;
+    while (myco_read_left(&reads) && !run->kept.large_reads.failed) {
+        size_t start = report_size + myco_read_u32(&reads);
+        if (start >= end) break;
+        myco_buf_bytes(out, run->reply.data + copied, start - copied);
+        myco_buf_bytes(out, LOST_REPLY, strlen(LOST_REPLY));
+        copied = start + myco_read_u32(&reads);
+    }
+    myco_buf_bytes(out, run->reply.data + copied, end - copied);
+}
+
 /* Executes commands from the start of `commands`, as many as fit into one log record. */
 struct redis_run_progress redis_run_execute(
     struct redis_run *run, struct myco_slice commands, uint32_t count_max, bool atomic)
@@ -125,6 +174,8 @@ struct redis_run_progress redis_run_execute(
     struct redis_command_lookahead prefetch;
     struct redis_run_progress progress = {0};
     size_t argument_count = 0;
+    bool keeps_replies =
+        run->may_write && !atomic && run->septum->options.level != MYCO_LEVEL_MEMORY;
     redis_prefetch_init(&prefetch, commands);
     while (progress.executed_bytes < commands.size && progress.command_count < count_max &&
            !run->status && !run->watch_failed) {
@@ -156,7 +207,10 @@ struct redis_run_progress redis_run_execute(
             progress.command_count &&
             !atomic; /* Commit the earlier commands, and run this one later. */
         if (is_deferred) run->status = 0;
-        if (is_deferred || !fits_one_record(run, atomic || !progress.command_count)) {
+        if (is_deferred || !fits_one_record(run, atomic || !progress.command_count) ||
+            (keeps_replies && !run->status &&
+                !note_reply(run, reply_start, progress.executed_bytes + parsed->command_size,
+                    has_command_had_effect(run)))) {
             redis_rollback_command(run);
             run->reply.size = reply_start;
             progress.is_next_command_too_large = atomic || !progress.command_count;
@@ -236,6 +290,7 @@ void redis_run_begin(struct redis_run *run, struct redis_instance *instance,
         .database_index = (int)(flags / MYCO_REDIS_DATABASE(0) & UINT8_MAX) - 1,
         .may_write = !(flags & MYCO_REDIS_READS),
         .sees_uncommitted = !(flags & MYCO_REDIS_READS),
+        .follows_unsettled = flags & REDIS_FOLLOWS_UNSETTLED,
         .is_atomic = flags & MYCO_REDIS_ATOMIC,
         .work_max = WORK_UNITS_PER_ITERATION,
         .report_flags = flags & REDIS_WANTS_RUN_REPORT ? REDIS_REPORT_PRESENT : 0,
@@ -291,8 +346,17 @@ static int commit_run(struct redis_run *run, struct myco_slice commands, unsigne
     uint64_t large_reply_id = run->allows_chunked_reply && run->reply.size > REDIS_REPLY_SIZE_MAX
                                   ? redis_large_reply_store(run)
                                   : 0;
+    size_t size_without_report = run->reply.size;
     if (run->report_flags) prepend_written_keys_report(run);
-    int rc = redis_commit(run, is_atomic ? commands.size : progress.executed_bytes, token);
+    struct myco_buf kept = {0};
+    bool omits_reads =
+        run->kept.command_bytes &&
+        (run->kept.large_reads.size || run->kept.command_bytes < progress.executed_bytes);
+    if (omits_reads) copy_kept_reply(run, run->reply.size - size_without_report, &kept);
+    int rc = kept.failed ? MYCO_ENOMEM
+                         : redis_commit(run, is_atomic ? commands.size : progress.executed_bytes,
+                               omits_reads ? &kept : NULL, token);
+    if (omits_reads) myco_buf_free(&kept);
     if (rc && large_reply_id) redis_large_reply_drop(run->instance, large_reply_id);
     return rc;
 }

@@ -13,6 +13,12 @@
 
 struct redis_instance;
 
+/* What a receipt needs of the replies of a pipeline (run.c). */
+struct redis_kept_reply {
+    size_t reply_size, command_bytes; /* Up to the last command with an effect, or 0 without one. */
+    struct myco_buf large_reads;      /* The u32 offset and size of each reply that is omitted. */
+};
+
 struct redis_run {
     struct redis_instance *instance;
     const struct core_engine_host *host;
@@ -22,8 +28,9 @@ struct redis_run {
     int database_index; /* the client's database number, or -1 if unknown */
     uint64_t now_ms;    /* the shard's clock, which is read once for these commands */
     bool may_write;
-    bool sees_uncommitted; /* Reads use the latest values, so the reply awaits their commit. */
-    bool watch_failed;     /* A watched key has changed, which aborts the transaction. */
+    bool sees_uncommitted;  /* Reads use the latest values, so the reply awaits their commit. */
+    bool follows_unsettled; /* Reading a key that has an uncommitted write fails the run. */
+    bool watch_failed;      /* A watched key has changed, which aborts the transaction. */
     uint32_t silent_command_count; /* commands that produce no reply */
     int status;           /* 0, or the error (such as ENOMEM) that has ended these commands. */
     bool is_atomic;       /* The run is a transaction. */
@@ -43,6 +50,7 @@ struct redis_run {
     struct myco_buf commit_effects; /* published after the commit (keyspace_events_and_publish.h) */
     unsigned report_flags;          /* see run_report.h; 0 if no report is wanted */
     struct myco_buf script_calls;   /* commands that scripts called, for run_report.h */
+    struct redis_kept_reply kept;
     struct redis_pending_writes pending;
     struct redis_keyspace keyspace;
     /* private */

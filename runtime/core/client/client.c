@@ -190,6 +190,7 @@ static void wait_after_refusal(struct core_op *op, const struct myco_result *res
 /* Returns true if the operation goes on after this result of an attempt. May change `*result`. */
 static bool continues_after(struct core_op *op, struct myco_result *result)
 {
+    if (result->value.size || op->marks) core_attempt_on_result(op, result);
     if (rule_of(op)->on_result && rule_of(op)->on_result(op, result)) return true;
     if (result->status == MYCO_EUNKNOWN) {
         keep_reason(op, result);
@@ -267,6 +268,7 @@ struct core_request core_op_request(const struct core_op *op)
     request.has_orders = core_op_has_trait(op, CORE_KIND_HAS_ORDERS);
     request.orders = myco_buf_unchecked_slice(&op->orders);
     request.fence = op->fence;
+    request.follows_unsettled = op->follows_unsettled;
     if (core_op_has_trait(op, CORE_KIND_TAG_IN_FIRST)) request.fields.wire.first = op->name_tag;
     if (core_op_has_trait(op, CORE_KIND_TAG_IN_THIRD)) request.fields.wire.third = op->name_tag;
     return request;
@@ -310,7 +312,7 @@ static bool try_local_read(struct core_op *op)
     struct myco_result result = {.message = ""};
     struct core_replica *replica = core_replica_find(op->core, op->septum, op->shard);
     bool needs_name_check = op->name_tag && core_can_be_renamed(op->core, op->septum);
-    if (op->fence.name || op->primary_only) return false;
+    if (op->fence.name || op->primary_only || op->follows_unsettled) return false;
     if (replica && !needs_name_check &&
         core_replica_try_get(replica, myco_buf_as_slice(&op->key), &result)) {
         count_local_read(op, &result);
@@ -435,7 +437,7 @@ static void attempt_op(struct core_op *op)
     if (!myco_list_empty(&core->client->registrations) && core_registrations_must_delay(op)) return;
     if (rule->may_send && !rule->may_send(op, primary)) return;
     if (primary != core->identity.id && !core_peer_accepts_requests(core, primary)) return;
-    op->waits_for_write = core_order_must_wait(op) || core_op_meets_unsettled_write(op);
+    op->waits_for_write = core_order_must_wait(op) || core_op_waits_for_unsettled_write(op);
     if (op->waits_for_write) return;
     if (primary == core->identity.id) {
         core_op_serve_locally(op);

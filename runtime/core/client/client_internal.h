@@ -15,6 +15,7 @@ struct core_client_component_state {
     struct myco_map last_turns;     /* The newest struct core_write_turn for each key. */
     struct myco_map unsettled;      /* See write_attempts.c. */
     uint64_t settling_floor; /* A write with at least this floor settles all unsettled ones. */
+    uint64_t released_ms;    /* When this node last reported the results that it has. */
     struct myco_timer retry_timer;
     bool is_retrying; /* `retry_timer` is set to retry operations, not only to check deadlines. */
     uint64_t last_retry_check_ns;             /* when the operations were last checked */

@@ -222,12 +222,14 @@ void core_direct_call_write_request(struct core_direct_call *call, uint64_t tag,
     }
     /* A connection has one write at a time, so it is a client of its own, whose floor is that. */
     uint64_t sequence = call->is_write ? core_sequences_take(gates->reads, 1) : 0;
+    if (!timeout_ms) timeout_ms = LOAD_RELAXED(&gates->reads->timeout_ms);
     if (sequence) request.write_id = (struct core_write_id){tag, sequence, sequence};
+    if (sequence && !call->is_plain)
+        request.write_id.keep_s = core_result_keep_s(gates->reads, timeout_ms * UINT64_C(1000000));
     call->write_id = request.write_id;
     core_request_write(out, &request);
     out->failed |= value.failed;
     myco_buf_free(&value);
-    if (!timeout_ms) timeout_ms = LOAD_RELAXED(&gates->reads->timeout_ms);
     call->started_ns = now_ns;
     call->deadline_ns = now_ns + timeout_ms * UINT64_C(1000000);
 }
@@ -276,6 +278,8 @@ void core_direct_call_on_reply(struct core_direct_call *call, int rc, struct myc
         call->step = CORE_DIRECT_SETTLE;
         return;
     }
+    if (call->is_write && result.value.size)
+        core_result_note_arrival(reads, call->peer, &call->write_id, result.value.size);
     if (!result.status) copy_reply(call, &result, changed);
     if (core_status_is_retryable(result.status)) {
         core_sequences_on_refusal(reads, &result);

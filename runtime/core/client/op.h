@@ -49,8 +49,10 @@ struct core_op {
     bool runs_alone;
     bool
         makes_room; /* It passes predecessors that wait for room, which only it may be able to make. */
-    bool is_settling;     /* Its requests settle the attempt `write_id` (write_attempts.h). */
-    bool waits_for_write; /* An earlier write of this node has prevented its last attempt. */
+    bool is_settling;       /* Its requests settle the attempt `write_id` (write_attempts.h). */
+    bool waits_for_write;   /* An earlier write of this node has prevented its last attempt. */
+    bool follows_unsettled; /* The primary checks the read against this node's unsettled writes. */
+    bool is_in_log;         /* A settlement with `marks`: its attempt has reached the log. */
     struct core_write_id write_id;
     struct myco_list attempt_link; /* In core->client->open_attempts. */
     struct core_write_turn *turns, turn;

@@ -75,7 +75,8 @@ static int explain_unavailable(
                              ? "the shard's replicas lack acknowledged writes; run pulse doctor"
                          : !is_primary && !core_peer_is_up(op->core, set->primary)
                              ? "the shard's primary is unreachable"
-                         : op->waits_for_write ? "an earlier write from this node has not finished"
+                         : op->waits_for_write || op->follows_unsettled
+                             ? "an earlier write from this node has not finished"
                          : is_primary ? "this node is the shard's primary, but is not ready yet"
                                       : "the shard's primary is not ready yet";
     snprintf(message, size, "shard %u of %s: %s (in-sync replicas: %u)", op->shard,

@@ -4,13 +4,19 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/numbers.h"
 #include "core/client/client_internal.h"
 #include "core/client/write_order.h"
 #include "core/serve/batch_codec.h"
 #include "core/serve/direct_read_gate.h"
 #include "core/serve/write_receipts.h"
 
-#define SEQUENCE_SKIP_MAX (UINT64_C(1) << 60) /* No clock or peer may use up the numbers. */
+#define SEQUENCE_SKIP_MAX   (UINT64_C(1) << 60) /* No clock or peer may use up the numbers. */
+#define RELEASE_INTERVAL_MS 1000
+#define KEEP_MARGIN_S       2 /* A shard counts whole seconds, and its first can be very short. */
+/* A result that is this small and expires this soon is not worth a message and a log record. */
+#define UNRELEASED_SIZE_MAX   16
+#define UNRELEASED_KEEP_S_MAX 15
 
 /* ── IDs ── */
 
@@ -28,9 +34,11 @@ static void skip_sequences(struct core_reads *reads, uint64_t next)
         continue;
 }
 
-void core_attempts_tick(struct myco_core *core)
+static void follow_features_and_clock(struct myco_core *core)
 {
     if (!myco_state_feature(core->state, MYCO_FEATURE_RECEIPTS)) return;
+    STORE_RELAXED(&core->reads->has_receipt_expiry,
+        myco_state_feature(core->state, MYCO_FEATURE_RECEIPT_EXPIRY));
     skip_sequences(core->reads, 1);
     skip_sequences(core->reads, core->env->ops->wall_ms(core->env) * MYCO_SEQUENCES_PER_MS);
 }
@@ -65,12 +73,14 @@ void core_attempt_begin(struct core_op *op)
 {
     struct myco_core *core = op->core;
     if (op->is_settling || !core_op_needs_receipt(op)) return;
-    if (!LOAD_RELAXED(&core->reads->next_sequence)) core_attempts_tick(core);
+    if (!LOAD_RELAXED(&core->reads->next_sequence)) follow_features_and_clock(core);
     op->write_id.sequence = core_sequences_take(core->reads, sequence_count(op));
     if (op->write_id.sequence) {
         myco_list_append(&core->client->open_attempts, &op->attempt_link);
         op->write_id.client = core->client->id;
         op->write_id.floor = current_floor(core);
+        if (op->kind != MYCO_REQUEST_PUT && op->deadline_ns > op->started_ns)
+            op->write_id.keep_s = core_result_keep_s(core->reads, op->deadline_ns - op->started_ns);
     }
     core_order_begin_attempt(op);
 }
@@ -120,6 +130,64 @@ bool core_attempt_on_settled(struct core_op *op, struct myco_result *result)
     return false;
 }
 
+/* ── Releasing results ── */
+
+struct release {
+    uint64_t primary, client;
+    uint64_t sequence; /* The client's newest attempt whose value has arrived. */
+};
+
+uint16_t core_result_keep_s(const struct core_reads *reads, uint64_t timeout_ns)
+{
+    if (!LOAD_RELAXED(&reads->has_receipt_expiry)) return 0;
+    uint64_t timeout_s = timeout_ns / 1000000000; /* The margin grows for clocks that drift. */
+    return (uint16_t)min_u64(timeout_s + timeout_s / 32 + 1 + KEEP_MARGIN_S, UINT16_MAX);
+}
+
+void core_result_note_arrival(
+    struct core_reads *reads, uint64_t primary, const struct core_write_id *id, size_t size)
+{
+    if (!id->client || (size <= UNRELEASED_SIZE_MAX && id->keep_s <= UNRELEASED_KEEP_S_MAX)) return;
+    myco_mutex_lock(&reads->releases_mutex);
+    struct release *release =
+        myco_map_ensure(&reads->releases, myco_hash_mix(primary, id->client), sizeof *release);
+    *release = (struct release){primary, id->client, max_u64(release->sequence, id->sequence)};
+    myco_mutex_unlock(&reads->releases_mutex);
+}
+
+/* A call connection has no other unfinished attempt, but the loop may have an older one. */
+static void send_release(struct myco_core *core, const struct release *release)
+{
+    struct myco_buf out = {0};
+    uint64_t floor =
+        release->client == core->client->id ? current_floor(core) : release->sequence + 1;
+    struct core_write_id id = {release->client, release->sequence};
+    if (floor <= id.sequence)
+        core_result_note_arrival(core->reads, release->primary, &id, SIZE_MAX);
+    myco_buf_u64(&out, release->client);
+    myco_buf_u64(&out, floor);
+    if (release->primary == core->identity.id)
+        core_receipts_on_release(core, myco_buf_as_slice(&out));
+    else
+        core_send(core, release->primary, MYCO_MESSAGE_RELEASE, &out);
+    myco_buf_free(&out);
+}
+
+void core_attempts_tick(struct myco_core *core)
+{
+    struct core_reads *reads = core->reads;
+    uint64_t now_ms = myco_now_ms(core->env);
+    follow_features_and_clock(core);
+    if (now_ms - core->client->released_ms < RELEASE_INTERVAL_MS && !core->leaving) return;
+    core->client->released_ms = now_ms;
+    myco_mutex_lock(&reads->releases_mutex);
+    struct myco_map releases = reads->releases;
+    reads->releases = (struct myco_map){0};
+    myco_mutex_unlock(&reads->releases_mutex);
+    MYCO_MAP_EACH (const struct release, release, &releases) send_release(core, release);
+    myco_map_free_with_values(&releases);
+}
+
 /* ── Unsettled writes ──
  *
  * Each is counted in client->unsettled under its marks, which its settlement keeps.
@@ -136,9 +204,17 @@ static uint64_t unknown_keys_mark(uint64_t septum, uint32_t shard)
     return myco_hash_mix(septum, shard);
 }
 
+/* The mark for every write to the septum that is not known to be in the log. */
+static uint64_t unlogged_mark(uint64_t septum)
+{
+    return myco_hash_mix(septum, UINT64_MAX);
+}
+
 static void count_marks(const struct core_op *settlement, int delta)
 {
     struct myco_core *core = settlement->core;
+    if (!settlement->is_in_log)
+        myco_map_add_u64(&core->client->unsettled, unlogged_mark(settlement->septum), delta);
     core_count_unsettled_write(core, settlement->septum, settlement->shard, delta);
     for (size_t i = 0; i < settlement->mark_count; i++)
         myco_map_add_u64(&core->client->unsettled, settlement->marks[i], delta);
@@ -178,6 +254,19 @@ void core_attempt_abandon(struct core_op *op)
     core_gate_close_by_index(op->core, op->septum, op->shard);
     core_gate_clear_direct_route(op->core, op->septum, op->shard);
     core_op_attempt_soon(settlement);
+}
+
+void core_attempt_on_result(struct core_op *op, const struct myco_result *result)
+{
+    struct myco_core *core = op->core;
+    if (result->value.size) {
+        core_result_note_arrival(core->reads, op->sent_to ? op->sent_to : core->identity.id,
+            &op->write_id, result->value.size);
+    } else if (op->marks && !op->is_in_log && result->status == MYCO_EUNAVAILABLE &&
+               result->count) {
+        op->is_in_log = true;
+        myco_map_add_u64(&core->client->unsettled, unlogged_mark(op->septum), -1);
+    }
 }
 
 void core_abandoned_attempt_on_settled(const struct core_op *settlement)
@@ -228,10 +317,11 @@ static bool settles_earlier_writes(const struct core_op *op)
            current_floor(op->core) >= op->core->client->settling_floor;
 }
 
-bool core_op_meets_unsettled_write(const struct core_op *op)
+/* Returns whether the operation could read or write a key that has an unsettled write. */
+static bool may_meet_unsettled_write(const struct core_op *op)
 {
     enum myco_request kind = op->kind;
-    if (!op->core->client->unsettled.count || settles_earlier_writes(op)) return false;
+    if (settles_earlier_writes(op)) return false;
     if (core_op_has_trait(op, CORE_KIND_PASSES_UNSETTLED) ||
         (kind == MYCO_REQUEST_BACKING && !op->is_keyed))
         return false;
@@ -240,4 +330,15 @@ bool core_op_meets_unsettled_write(const struct core_op *op)
     if (kind == MYCO_REQUEST_RANGE_SCAN) return is_any_shard_unsettled(op);
     if (op->is_keyed) return is_key_unsettled(op, myco_buf_as_slice(&op->key));
     return core_has_unsettled_write(op->core, op->septum, op->shard);
+}
+
+bool core_op_waits_for_unsettled_write(struct core_op *op)
+{
+    op->follows_unsettled = false;
+    if (!op->core->client->unsettled.count || !may_meet_unsettled_write(op)) return false;
+    op->follows_unsettled = !op->is_write && core_op_has_trait(op, CORE_KIND_CHECKS_PENDING) &&
+                            LOAD_RELAXED(&op->core->reads->has_receipt_expiry) &&
+                            !has_mark(op->core, unlogged_mark(op->septum));
+    if (op->follows_unsettled) core_trace_event(op->core, "read follows unsettled", 0, 0, 0);
+    return !op->follows_unsettled;
 }

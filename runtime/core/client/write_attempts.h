@@ -5,7 +5,8 @@
  *
  * If the caller gets EUNKNOWN first, a settlement without a deadline takes over. Until that ends,
  * the write is *unsettled*: this node's operations on its keys wait, and its shard has no
- * shortcuts. Only a put that itself revokes the write need not wait. */
+ * shortcuts. Only a put that itself revokes the write need not wait. Once the write is known to be in
+ * the log, the primary decides which reads must wait, because it knows all keys of the write. */
 #pragma once
 
 #include "core/client/op.h"
@@ -24,6 +25,14 @@ uint64_t core_sequences_take(struct core_reads *reads, uint32_t count);
 /* Any thread: skips the sequence numbers that a refusal reports as too low. */
 void core_sequences_on_refusal(struct core_reads *reads, const struct myco_result *refusal);
 
+/* Any thread: returns the `keep_s` for a write with this timeout, or 0 without the feature. */
+uint16_t core_result_keep_s(const struct core_reads *reads, uint64_t timeout_ns);
+/* Any thread: call it when `primary` has returned a value for the attempt. */
+void core_result_note_arrival(
+    struct core_reads *reads, uint64_t primary, const struct core_write_id *id, size_t size);
+/* Call it with each result that has a value, or that belongs to an abandoned attempt. */
+void core_attempt_on_result(struct core_op *op, const struct myco_result *result);
+
 /* An attempt with an unknown outcome that has no operation of its own. */
 struct core_unknown_attempt {
     struct core_write_id id;
@@ -41,5 +50,5 @@ bool core_attempt_on_settled(struct core_op *op, struct myco_result *result);
 /* Leaves the write of an operation that ends with EUNKNOWN to a settlement without a deadline. */
 void core_attempt_abandon(struct core_op *op);
 void core_abandoned_attempt_on_settled(const struct core_op *settlement);
-/* Returns whether the operation could read or write a key that has an unsettled write. */
-bool core_op_meets_unsettled_write(const struct core_op *op);
+/* Returns whether the operation must wait for an unsettled write. Sets `follows_unsettled`. */
+bool core_op_waits_for_unsettled_write(struct core_op *op);

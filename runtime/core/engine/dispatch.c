@@ -81,6 +81,10 @@ static int commit_writes(struct core_replica *replica, const struct core_engine_
     reply_token.reply = myco_alloc(sizeof *reply_token.reply);
     reply_token.reply->is_read_only = outcome->is_read_only;
     reply_token.reply->count = outcome->executed_command_bytes;
+    reply_token.reply->kept_value = outcome->kept_reply;
+    reply_token.reply->kept_count = outcome->kept_command_bytes;
+    /* Commands without any effect need no receipt, because they can run again. */
+    if (outcome->is_read_only && !outcome->effects->size) reply_token.write_id.client = 0;
     myco_buf_move(&reply_token.reply->value, outcome->reply);
     myco_buf_move(&reply_token.reply->post_commit_events, outcome->effects);
     int rc = outcome->is_transaction

@@ -22,6 +22,7 @@ struct myco_core;
  * REDIS_STATUS_IN_PROGRESS, the commands are still running and another reply follows. Otherwise the
  * database is busy with other commands, and the caller retries. Old releases ignore the flag. */
 #define REDIS_CALLER_HANDLES_EBUSY (1u << 16)
+#define REDIS_FOLLOWS_UNSETTLED    (1u << 30) /* See serve/write_receipts.h. */
 #define REDIS_STATUS_IN_PROGRESS   1
 
 /* What the command engine needs from its node. All pointers outlive the engine instance. */

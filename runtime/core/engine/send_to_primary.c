@@ -60,8 +60,9 @@ int core_serve_commands(struct core_replica *replica, const struct core_request 
     if (token->node &&
         !is_name_current(replica->core, replica->septum, request->fields.commands.name_hash))
         return MYCO_EUNAVAILABLE;
-    return core_serve_redis(
-        replica->core, replica, request->value, request->fields.commands.flags, token);
+    unsigned flags =
+        request->fields.commands.flags | (request->follows_unsettled ? REDIS_FOLLOWS_UNSETTLED : 0);
+    return core_serve_redis(replica->core, replica, request->value, flags, token);
 }
 
 /* Follows a resharding to the septum's only shard, and checks the name of the database. */

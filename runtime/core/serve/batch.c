@@ -25,6 +25,7 @@ struct core_batch {
     uint32_t unfinished_count, count;
     size_t reply_size; /* The bytes of the values in the results. */
     bool has_writes;   /* Among the changes that were served so far. */
+    bool follows_unsettled;
     struct batch_result items[];
 };
 
@@ -130,6 +131,9 @@ static bool serve_change(struct core_batch *batch, const struct myco_septum_reco
     bool is_get = change->kind == MYCO_CHANGE_GET;
     result->status =
         core_serve_acquire(batch->core, septum->id, myco_shard_for_key(septum, key), &replica);
+    if (!result->status && batch->follows_unsettled &&
+        myco_shard_has_pending_write(replica->shard, key, NULL))
+        result->status = MYCO_EUNAVAILABLE;
     if (result->status) return true;
     if (is_get && !order && !core_is_checked_get(change, fence) &&
         !follows_write(batch, replica, key)) {
@@ -178,6 +182,7 @@ int core_serve_batch(struct core_replica *replica, const struct core_request *re
     batch->caller = *token;
     batch->caller.id_out = NULL;
     batch->count = change_count;
+    batch->follows_unsettled = request->follows_unsettled;
     /* One extra count keeps the batch from being freed during the loop below. */
     batch->unfinished_count = change_count + 1;
     if (token->wait) *token->wait = (struct core_wait){discard_response, batch};

@@ -14,6 +14,7 @@ struct core_reads *core_reads_new(struct myco_env *env)
     reads->env = env;
     reads->ops = env->ops;
     reads->metrics = env->metrics;
+    myco_mutex_init(&reads->releases_mutex);
     core_reads_tick(reads);
     return reads;
 }
@@ -30,6 +31,8 @@ void core_reads_free(struct core_reads *reads)
 {
     if (!reads) return;
     myco_map_free(&reads->gates_by_septum);
+    myco_map_free_with_values(&reads->releases);
+    myco_mutex_destroy(&reads->releases_mutex);
     myco_write_blocks_free(&reads->blocks);
     myco_domain_free(reads->domain); /* This may still set `is_unreachable` in gates. */
     while (reads->septum_gates_list) free_gates(&reads->septum_gates_list);

@@ -8,6 +8,7 @@
 #include "core/serve/maintenance.h"
 #include "core/serve/serve_internal.h"
 #include "core/serve/write_behind_backlog.h"
+#include "core/serve/write_receipts.h"
 #include "core/shards/active_replicas.h"
 
 static void open_serve_component(struct myco_core *core)
@@ -48,6 +49,7 @@ static void on_tick(struct myco_core *core)
     if (call_count) core_note_activity(core);
     core_hot_keys_add_samples(core, call_count);
     core_watch_trim_logs(core);
+    core_receipts_tick(core);
     core_memory_tick(core);
 }
 

@@ -1,8 +1,9 @@
 /* Encodes, decodes and admits requests. The wire format is: u64 request ID, u8 kind, u64 septum, u32
  * shard, slice key, slice value, the five slots of the fields, a write's ID if it has one
- * (write_receipts.h), and with a fence, str name and u64 epoch. */
+ * (write_receipts.h), a varint `keep_s` if that is not 0, and with a fence, str name and u64 epoch. */
 #include <stdio.h>
 
+#include "base/varint.h"
 #include "core/serve/batch_codec.h"
 #include "core/serve/name_binding.h"
 #include "core/serve/request.h"
@@ -10,7 +11,8 @@
 #include "core/serve/write_receipts.h"
 #include "route/route.h"
 
-#define HAS_WRITE_ID 2 /* A flag in the byte of the fifth slot. */
+/* The flags in the byte of the fifth slot. The last two need the feature `receipt_expiry`. */
+enum { FIFTH_SLOT = 1, HAS_WRITE_ID = 2, HAS_KEEP_TIME = 4, FOLLOWS_UNSETTLED = 8 };
 
 void core_request_write(struct myco_buf *out, const struct core_request *request)
 {
@@ -25,8 +27,11 @@ void core_request_write(struct myco_buf *out, const struct core_request *request
     myco_buf_u64(out, request->fields.wire.second);
     myco_buf_u8(out, request->fields.wire.fourth);
     myco_buf_u32(out, request->fields.wire.third);
-    myco_buf_u8(out, request->fields.wire.fifth | (has_write_id ? HAS_WRITE_ID : 0));
+    myco_buf_u8(out, request->fields.wire.fifth | (has_write_id ? HAS_WRITE_ID : 0) |
+                         (request->write_id.keep_s ? HAS_KEEP_TIME : 0) |
+                         (request->follows_unsettled ? FOLLOWS_UNSETTLED : 0));
     if (has_write_id) core_write_id_write(&request->write_id, out);
+    if (request->write_id.keep_s) myco_varint_write(out, request->write_id.keep_s);
     if (has_write_id && request->has_orders) myco_buf_slice(out, request->orders);
     if (request->fence.name) {
         myco_buf_str(out, request->fence.name);
@@ -54,8 +59,10 @@ static const struct core_request_kind *read_request(const struct myco_core *core
     request->fields.wire.fourth = myco_read_u8(&in);
     request->fields.wire.third = myco_read_u32(&in);
     unsigned flags = myco_read_u8(&in);
-    request->fields.wire.fifth = flags & ~(unsigned)HAS_WRITE_ID;
+    request->fields.wire.fifth = flags & FIFTH_SLOT;
+    request->follows_unsettled = flags & FOLLOWS_UNSETTLED;
     if (flags & HAS_WRITE_ID) request->write_id = core_write_id_read(&in);
+    if (flags & HAS_KEEP_TIME) request->write_id.keep_s = (uint16_t)myco_varint_read(&in);
     request->has_orders = kind->traits & CORE_KIND_HAS_ORDERS;
     if (request->write_id.client && request->has_orders) request->orders = myco_read_slice(&in);
     if (myco_read_left(&in)) {

@@ -111,6 +111,7 @@ enum {
     CORE_KIND_IS_MEASURED = 1 << 10,  /* It counts in the histograms of latency. */
     CORE_KIND_TAG_IN_FIRST = 1 << 11, /* The slot that has the name tag (name_binding.h). */
     CORE_KIND_TAG_IN_THIRD = 1 << 12,
+    CORE_KIND_CHECKS_PENDING = 1 << 13, /* As a read, it supports `follows_unsettled`. */
 };
 
 /* A row of the table in core/request_kinds.c. */

@@ -112,7 +112,7 @@ int core_serve_scan(struct core_replica *replica, const struct core_request *req
     uint32_t limit = request->fields.scan.limit;
     const struct myco_septum_record *septum = core_septum_of(replica);
     if (!septum) return MYCO_EUNAVAILABLE;
-    struct core_scan_query query = {
+    struct core_scan_query query = {.follows_unsettled = request->follows_unsettled,
         .limit = limit < CORE_SCAN_LIMIT_MAX ? limit : CORE_SCAN_LIMIT_MAX,
         .flags = (request->fields.scan.keys_only ? SCAN_FLAG_KEYS_ONLY : 0) |
                  (request->fields.scan.with_expiry ? CORE_SCAN_EXPIRIES : 0) |

@@ -65,9 +65,8 @@ struct core_token {
     struct core_reply *reply; /* Owned. NULL if status and version are the whole result. */
     bool is_loaded_value;     /* The put stores a loaded value, which write-behind must skip. */
     bool awaits_backup;       /* The result waits for the object store, as at level=object. */
-    bool deletes_absent;    /* A delete of an uncached key: it is logged, but returns ENOTFOUND. */
-    bool has_receipt;       /* Its receipt is logged, so the client must not simply repeat it. */
-    bool follows_unsettled; /* The read must not miss an uncommitted write (write_receipts.h). */
+    bool deletes_absent; /* A delete of an uncached key: it is logged, but returns ENOTFOUND. */
+    bool has_receipt;    /* Its receipt is logged, so the client must not simply repeat it. */
 };
 
 /* The outcome of the attempt that a request settles (write_receipts.h). It replaces the status and

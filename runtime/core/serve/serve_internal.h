@@ -53,7 +53,8 @@ struct core_serve_component_state {
     struct core_write_buffers buffers;
     struct core_read_leases read_leases;
     uint64_t swept_keys;
-    struct myco_list traces; /* The traced writes in flight. */
+    uint64_t results_aged_ms; /* See core_receipts_tick(). */
+    struct myco_list traces;  /* The traced writes in flight. */
     uint64_t last_trace_id;
     struct myco_map unsettled_writes, writer_registrations; /* Counts. See conditions.c. */
 };

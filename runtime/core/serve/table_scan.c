@@ -9,6 +9,7 @@
 #include "core/serve/maintenance.h"
 #include "core/serve/serve_internal.h"
 #include "store/hash_expiry.h"
+#include "store/shard_receipts.h"
 #include "store/table_ordered_index.h"
 
 #define STEP_BUDGET         ((size_t)MYCO_LIMIT(SCAN_KEYS_PER_STEP) * MYCO_ORDER_BUILD_COST)
@@ -208,6 +209,18 @@ static bool acquire_replicas(struct scan_step *step)
     return true;
 }
 
+static bool covers_unsettled_write(const struct scan_step *step)
+{
+    struct core_scan_query *query = &step->scan->query;
+    struct myco_slice end = myco_buf_as_slice(&query->range.high);
+    for (uint32_t i = 0; query->follows_unsettled && i < shard_count(step->scan); i++)
+        if (myco_shard_has_pending_write(step->shards[shard_at(step->scan, i)].replica->shard,
+                myco_buf_as_slice(&query->range.low), &end))
+            return true;
+    query->follows_unsettled = false; /* Later steps can only meet later writes. */
+    return false;
+}
+
 /* Runs one step of the scan, within `*budget`. Returns true if the reply is complete. */
 static bool advance_scan(struct core_scan *pass, size_t *budget)
 {
@@ -219,10 +232,11 @@ static bool advance_scan(struct core_scan *pass, size_t *budget)
     struct scan_step step = {pass, budget, myco_alloc(shards * (sizeof *step.shards + 1)), NULL};
     step.shard_modes = (uint8_t *)&step.shards[shards];
     if (!pass->is_unindexed) pass->is_unindexed = counts_all_keys(query) || !can_use_index(pass);
-    bool done = !acquire_replicas(&step) ? fail_scan(pass, unserved_status)
-                : !pass->is_unindexed    ? scan_ordered_index(&step)
-                : query->visit           ? select_page(&step)
-                                         : scan_hash_tables(&step);
+    bool done = !acquire_replicas(&step)        ? fail_scan(pass, unserved_status)
+                : covers_unsettled_write(&step) ? fail_scan(pass, MYCO_EUNAVAILABLE)
+                : !pass->is_unindexed           ? scan_ordered_index(&step)
+                : query->visit                  ? select_page(&step)
+                                                : scan_hash_tables(&step);
     for (const struct pass_shard *shard = step.shards; shard < step.shards + shards; shard++)
         if (shard->has_uncommitted_expiry)
             core_expiry_barrier_add(shard->replica, pass->token_id, shard->now_ms);

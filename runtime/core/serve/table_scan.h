@@ -11,6 +11,7 @@ struct core_scan;
 
 struct core_scan_query {
     struct myco_key_range range;
+    bool follows_unsettled; /* See write_receipts.h. */
     /* The indexes (u16, ascending) of the shards to read. If empty, core_table_scan_start()'s
      * shard. */
     struct myco_buf shard_indexes;

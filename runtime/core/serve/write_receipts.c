@@ -6,7 +6,8 @@
 
 #include <string.h>
 
-#include "core/shards/replicas.h"
+#include "core/serve/serve_internal.h"
+#include "core/shards/active_replicas.h"
 #include "store/container.h"
 
 enum { IS_READ_ONLY = 1, HAS_OFFSET = 2, DELETES_ABSENT = 4 };
@@ -73,16 +74,50 @@ static struct myco_receipt receipt_without_result(const struct core_write_id *id
         .keeps_rejection = id->order & CORE_ORDER_KEEPS_REJECTION};
 }
 
+static void try_to_log_receipt(
+    struct core_replica *replica, const struct core_write_id *id, int status)
+{
+    struct myco_receipt receipt = receipt_without_result(id, status);
+    if (core_check_write(replica, core_septum_of(replica), CORE_WRITE_INTERNAL, NULL)) return;
+    /* Without this record, a successor waits longer, or a result stays until it expires. */
+    (void)myco_shard_write_with_receipt(replica->shard, &noop, 0, &receipt, 0);
+}
+
 void core_receipts_on_rejection(
     struct core_replica *replica, const struct core_token *token, int status)
 {
-    if (!(token->write_id.order & CORE_ORDER_KEEPS_REJECTION) || !status ||
-        core_status_is_retryable(status) ||
-        core_check_write(replica, core_septum_of(replica), CORE_WRITE_INTERNAL, NULL))
-        return;
-    struct myco_receipt receipt = receipt_without_result(&token->write_id, status);
-    /* Without this record, the successor is refused until the client has the rejection. */
-    (void)myco_shard_write_with_receipt(replica->shard, &noop, 0, &receipt, 0);
+    if (token->write_id.order & CORE_ORDER_KEEPS_REJECTION && status &&
+        !core_status_is_retryable(status))
+        try_to_log_receipt(replica, &token->write_id, status);
+}
+
+void core_receipts_on_release(struct myco_core *core, struct myco_slice payload)
+{
+    struct myco_reader in = myco_reader(payload.data, payload.size);
+    struct core_write_id id = {.client = myco_read_u64(&in)}; /* Sequence 0 logs only the floor. */
+    id.floor = myco_read_u64(&in);
+    if (!myco_read_done(&in) || id.floor > SEQUENCE_MAX) return;
+    CORE_EACH_ACTIVE (replica, core) {
+        struct core_replica *primary;
+        if (!myco_shard_has_result_below(replica->shard, id.client, id.floor) ||
+            core_serve_acquire(core, replica->septum, replica->index, &primary))
+            continue;
+        core_trace_event(core, "release", 0, 0, 0);
+        try_to_log_receipt(primary, &id, CORE_SETTLED_REVOKED);
+    }
+}
+
+/* A long pause of the process counts as one second, so no result expires early. */
+void core_receipts_tick(struct myco_core *core)
+{
+    uint64_t now_ms = myco_now_ms(core->env);
+    if (now_ms - core->serve->results_aged_ms < 1000) return;
+    core->serve->results_aged_ms = now_ms;
+    CORE_EACH_ACTIVE (replica, core) {
+        if (!myco_shard_age_results(replica->shard)) continue;
+        core_activate(replica);
+        core_note_activity(core);
+    }
 }
 
 static size_t encode_result_head(const struct core_reply *reply, unsigned flags, uint8_t *head)
@@ -93,7 +128,7 @@ static size_t encode_result_head(const struct core_reply *reply, unsigned flags,
     if (!flags && !reply->count && !reply->expires_in_ms && !reply->value.size) return 0;
     *end++ = (uint8_t)flags;
     end = myco__varint_encode(end, (uint64_t)-reply->status);
-    end = myco__varint_encode(end, reply->count);
+    end = myco__varint_encode(end, reply->kept_value ? reply->kept_count : reply->count);
     end = myco__varint_encode(end, reply->expires_in_ms);
     end = myco__varint_encode(end, reply->offset);
     end = myco__varint_encode(end, message_size);
@@ -134,7 +169,8 @@ const struct myco_receipt *core_receipt_build(
     size_t head_size =
         encode_result_head(reply, token->deletes_absent ? DELETES_ABSENT : 0, receipt->head);
     stored->result[0] = myco_bytes(receipt->head, head_size);
-    stored->result[1] = myco_buf_as_slice(&reply->value);
+    stored->result[1] = myco_buf_as_slice(reply->kept_value ? reply->kept_value : &reply->value);
+    if (stored->result[1].size) stored->keep_s = token->write_id.keep_s;
     return stored;
 }
 
@@ -159,7 +195,12 @@ int core_serve_settlement(struct core_replica *replica, const struct core_reques
     }
     if (!rc) id->client = 0;                                  /* The attempt has its receipt. */
     if (receipt.floor > id->floor) id->floor = receipt.floor; /* Other replicas may lack it. */
-    if (is_decoded && !core_log_write(replica->core, replica, &noop, &settlement)) return 0;
+    bool is_abandoned_in_log = !rc && !wants_result && receipt.status != CORE_SETTLED_REVOKED;
+    bool may_log = is_decoded && (!is_abandoned_in_log || receipt.is_committed);
+    if (may_log && !core_log_write(replica->core, replica, &noop, &settlement)) return 0;
     core_reply_free(reply);
-    return MYCO_EUNAVAILABLE; /* The client would take another error for the attempt's result. */
+    /* The client would take another error for the attempt's result. */
+    if (!is_abandoned_in_log) return MYCO_EUNAVAILABLE;
+    token->on_result(token, &(struct myco_result){MYCO_EUNAVAILABLE, "", .count = 1});
+    return 0;
 }

@@ -9,7 +9,15 @@
  *
  * An attempt can name its predecessor, an unfinished write to the same key. It is refused until the
  * predecessor has a receipt. A rejected write normally logs nothing, so it could succeed if it were
- * repeated after a failover. If it may have a successor, its rejection is therefore logged too. */
+ * repeated after a failover. If it may have a successor, its rejection is therefore logged too.
+ *
+ * The rest needs the feature `receipt_expiry`:
+ *
+ * - A client that has a result with a value sends RELEASE, and the primary logs the client's floor.
+ *   If no such message comes, each replica drops the result after the client's timeout.
+ * - A settlement cannot finish on a full disk. If its caller no longer waits, the primary reports
+ *   that the attempt is in the log, with EUNAVAILABLE and a count of 1. The client then sends its
+ *   reads as `follows_unsettled`, and the primary refuses those that cover an uncommitted write. */
 #pragma once
 
 #include "core/serve/request.h"
@@ -39,6 +47,10 @@ void core_receipts_on_rejection(
 /* Serves MYCO_REQUEST_SETTLE. Unless `wants_result` is set, a write that has taken effect is
  * reported as forgotten, without waiting for min_in_sync or the object store. */
 core_request_handler core_serve_settlement;
+
+/* Serves MYCO_MESSAGE_RELEASE, which is u64 client and u64 floor. */
+void core_receipts_on_release(struct myco_core *core, struct myco_slice payload);
+void core_receipts_tick(struct myco_core *core);
 
 struct core_receipt {
     struct myco_receipt stored;

@@ -5,6 +5,7 @@ foreach(test damaged_messages interrupted_operations group_lifecycle stream_limi
   myco_test(${test} LAYERS core)
 endforeach()
 myco_test(write_receipts LAYERS core ${redis_engine_if_built})
+myco_test(kept_results LAYERS core ${redis_engine_if_built})
 myco_test(call_order LAYERS core)
 # The linker cannot redirect calls in a build with link-time optimisation.
 if(CMAKE_BUILD_TYPE STREQUAL "Debug" AND LINUX)

@@ -16,6 +16,12 @@ void myco_shard_freeze_until_applied(struct myco_shard *shard);
  * primary is at least this far. */
 uint64_t myco_shard_applied_time_ms(const struct myco_shard *shard);
 
+/* The shard's clock never goes back, so that expired keys stay expired. To undo a wrong clock, the
+ * shard instead stores by how much its clock is ahead for good, as the epoch of this reserved fencing
+ * token. Subtract that from a time to get a date. It needs the feature `agreed_clock`. */
+#define MYCO_CLOCK_LEAD_NAME "\001clock"
+uint64_t myco_shard_clock_lead_ms(const struct myco_shard *shard);
+
 /* Finds the latest value of a key, if it has expired and its deletion is not logged yet. */
 bool myco_shard_find_expired(
     struct myco_shard *shard, struct myco_slice key, struct myco_table_item *item);

@@ -150,7 +150,9 @@
         "Keeps ordered consumer groups in order when a partition gets a new primary")              \
     X(RECEIPT_EXPIRY, 70, 1, "receipt_expiry",                                                     \
         "Frees the kept result of a write once its caller has it or has timed out, and lets "      \
-        "reads pass unsettled writes to other keys")
+        "reads pass unsettled writes to other keys")                                               \
+    X(AGREED_CLOCK, 71, 1, "agreed_clock",                                                         \
+        "Lets nodes compare their wall clocks, and lets pulse set the cluster's time back")
 
 enum myco_feature {
 #define X(symbol, bit, built, name, doc) MYCO_FEATURE_##symbol = bit,

@@ -150,6 +150,11 @@ enum myco_role myco_raft_log_role(const struct myco_raft_log *log, uint64_t id);
  * is available right after startup, and includes uncommitted changes. */
 size_t myco_raft_log_server_ids(const struct myco_raft_log *log, uint64_t *ids, size_t max);
 
+/* Reads the server ID from the log in `dir`, and a number that grows whenever that log is opened.
+ * Fails with ENOTFOUND if there is no log, and with ECORRUPT. */
+int myco_raft_log_read_owner(struct myco_disk *disk, const char *dir, uint64_t *id,
+    uint64_t *sequence, struct myco_err *err);
+
 /* Offline recovery of a group that has lost its majority for good (raft/quorum_loss_recovery.c). It
  * blocks. */
 
@@ -158,6 +163,7 @@ struct myco_raft_log_recovery {
     uint64_t term;                  /* The highest term seen. */
     struct myco_raft_server servers[MYCO_RAFT_LOG_SERVERS_MAX]; /* The last configuration. */
     size_t server_count;
+    bool has_lost_records; /* The end of the log is damaged, and is ignored. */
 };
 /* Loads the log, and passes all of it to `restore` and `apply`, committed or not. The caller owns
  * `*log`, and may only call myco_raft_log_recover() and myco_raft_log_close() on it. */

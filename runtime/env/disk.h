@@ -96,8 +96,8 @@ struct myco_disk_ops {
     /* Lists the open files that another program has deleted, moved or replaced. Asynchronous. The
      * entries have only a path. May be NULL. */
     void (*list_lost)(struct myco_disk *disk, myco_disk_list_cb cb, void *data);
-    /* Syncs every directory, and blocks. A process that died between a change of a name and its
-     * sync has left a name that is visible, but that a power failure would undo. May be NULL. */
+    /* Syncs the root and its direct subdirectories, and blocks. A process that died between a
+     * change of a name and its sync has left a name that a power failure would undo. May be NULL. */
     int (*sync_names)(struct myco_disk *disk);
 };
 

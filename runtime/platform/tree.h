@@ -29,6 +29,8 @@ int myco_os_tree_open_file(const struct myco_os_tree *tree, const char *path, in
 int myco_os_tree_rename(
     const struct myco_os_tree *tree, const char *from, const char *to, int flags);
 int myco_os_tree_remove(const struct myco_os_tree *tree, const char *path, int flags);
+/* Makes the names in the root and in its direct subdirectories durable. */
+int myco_os_tree_sync_names(const struct myco_os_tree *tree);
 
 /* In the following, the path "" is the root. */
 

@@ -35,6 +35,7 @@ struct myco_raft_log_options {
     unsigned heartbeat_ms;              /* Default: 50. */
     unsigned snapshot_threshold;        /* Entries between snapshots. Default: 1,024. */
     unsigned retained_trailing_entries; /* Entries kept from before a snapshot. Default: 256. */
+    bool must_exist;                    /* A directory without files is corruption. */
 };
 
 /* Except for `send` and the first `restore`, callbacks run in their own loop iteration, and never

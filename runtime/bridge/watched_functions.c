@@ -11,8 +11,11 @@
 #include "sandbox/lua_values.h"
 
 #define SENTINEL_METATABLE "mycorrizal.sentinel"
-/* An abort is not caught deeper than this, because unwinding nested calls of pcall() is quadratic. */
-#define CATCH_DEPTH_MAX 5000
+/* A recursion through pcall() catches no errors deeper than this, because unwinding it is quadratic.
+ * It is recognized by the number of protected calls among the innermost frames. */
+#define CATCH_DEPTH_MAX      5000
+#define RECURSION_FRAMES     400
+#define RECURSION_PCALLS_MIN 4
 
 static const char sentinels_key; /* In the registry, for a map from each table to its sentinel */
 
@@ -21,13 +24,29 @@ static struct myco__lua_state *state_of(lua_State *L)
     return *(struct myco__lua_state **)lua_getextraspace(L);
 }
 
+static int watched_pcall(lua_State *L);
+static int watched_xpcall(lua_State *L);
+
+static bool is_deep_protected_recursion(lua_State *L)
+{
+    lua_Debug frame;
+    unsigned count = 0;
+    if (!lua_getstack(L, CATCH_DEPTH_MAX, &frame)) return false;
+    for (int level = 0; level < RECURSION_FRAMES && lua_getstack(L, level, &frame); level++) {
+        lua_getinfo(L, "f", &frame);
+        lua_CFunction function = lua_tocfunction(L, -1);
+        lua_pop(L, 1);
+        count += function == watched_pcall || function == watched_xpcall;
+        if (count == RECURSION_PCALLS_MIN) return true;
+    }
+    return false;
+}
+
 /* The stack has the message handler, if any, then `true`, and then the results or the error. */
 static int finish_protected_call(lua_State *L, int status, lua_KContext handler_count)
 {
     if (status != LUA_OK && status != LUA_YIELD) {
-        lua_Debug frame;
-        if (state_of(L)->limit.entry.abort_reason && lua_getstack(L, CATCH_DEPTH_MAX, &frame))
-            return lua_error(L);
+        if (is_deep_protected_recursion(L)) return lua_error(L);
         if (status == LUA_ERRMEM) myco__time_limit_explain(state_of(L), L);
         lua_pushboolean(L, false);
         lua_replace(L, (int)handler_count + 1);

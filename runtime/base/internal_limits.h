@@ -15,7 +15,6 @@
     X(SHARDS_PER_COMMAND, 512)                                                                     \
     X(PLACED_SHARDS_PER_ROUND, 1024) /* Re-evaluated by the leader's control loop. */              \
     X(ELECTIONS_PER_ROUND, 64)       /* Evaluated by the leader's control loop. */                 \
-    X(WAITING_RENEWALS, 4096)        /* Lease renewals that await a quorum check. */               \
     X(RAFT_UNCOMMITTED_ENTRIES, 1024)                                                              \
     X(RAFT_UNACKED_ENTRIES, 128)   /* Per follower. */                                             \
     X(RAFT_MESSAGE_BYTES, 1 << 20) /* One entry may be larger. */                                  \

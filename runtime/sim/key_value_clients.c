@@ -39,6 +39,7 @@ struct sim_clients {
     bool is_stopped;
     uint64_t success_counts[5], direct_read_count, unknown_count, rejected_count, unavailable_count;
     struct myco_map value_by_key_version; /* Maps the hash of (key, version) to the value. */
+    uint64_t next_final_read_ms;          /* A refused read is repeated after a pause. */
     bool was_key_read[KEYS];
     uint64_t last_read_value[KEYS];
     struct final_scan *scan; /* The final scan while it is in progress, or NULL. */
@@ -139,6 +140,8 @@ static void on_response(const struct myco_result *result, void *data)
     if (result->status != MYCO_EUNKNOWN) operation->end_ns = myco_sim_now_ns(clients->world->sim);
     if (result->status == MYCO_EUNKNOWN) sim_reach(clients->world, SIM_MARK_WRITE_UNKNOWN);
     sim_check_outcome_is_known(client->deadline, result);
+    if (result->status == MYCO_EFULL)
+        clients->next_final_read_ms = myco_sim_now_ms(clients->world->sim) + 10;
     count_result(clients, operation);
     if (operation->kind == SIM_GET && result->status == 0 && result->value.size == 8)
         memcpy(&operation->value, result->value.data, 8);
@@ -290,7 +293,8 @@ bool sim_clients_poll_reads(struct sim_world *world)
     if (!clients->septum.id) return false;
     for (unsigned key = 0; key < KEYS; key++) {
         if (clients->was_key_read[key]) continue;
-        if (clients->is_stopped && !reader->operation && world->nodes[reader->host].core)
+        if (clients->is_stopped && !reader->operation && world->nodes[reader->host].core &&
+            myco_sim_now_ms(world->sim) >= clients->next_final_read_ms)
             send_request(reader, SIM_GET, key);
         return false;
     }

@@ -3,6 +3,7 @@
  * cannot commit, because that needs every member. A follower truncates its log only after a HELLO
  * and a START from its primary, and never below its commit index. After a gap in the records,
  * ENOMEM or a full journal, it ends the session and requests a new one. */
+#include "base/internal_limits.h"
 #include "store/shard_internal.h"
 
 bool myco__follower_send(struct myco_shard *shard, uint64_t to, struct myco_buf *payload)
@@ -163,7 +164,7 @@ static int append_record(struct myco_shard *shard, struct myco_slice bytes, uint
 {
     struct myco__log *log = &shard->log;
     bool is_memory_level = shard->options.level == MYCO_LEVEL_MEMORY;
-    if (log->pending_size - log->large_size > 4 * shard->options.pending_size_max ||
+    if (log->pending_size - log->large_size > 4 * MYCO_DEFAULT_LIMIT_UNCOMMITTED_BYTES ||
         log->large_size / 2 > MYCO_LARGE_WRITE_SIZE_MAX)
         return MYCO_EFULL;
     struct myco__record *record = NULL;

@@ -12,15 +12,15 @@
 #define WARN_INTERVAL_MS         5000 /* Needed as old releases resend rejected commands forever. */
 #define COMMAND_TICK_INTERVAL_MS 50
 #define RESEND_MS                250 /* A command that is not committed by then is sent again. */
-/* Commands that wait for the JOIN leave this part of the window free for its attempts. */
-#define JOIN_RESERVE (MYCO_LIMIT(PENDING_COMMANDS) / 16 + 1)
 
 _Static_assert(MYCO_DEFAULT_LIMIT_PENDING_COMMANDS < MYCO_COMMANDS_IN_FLIGHT_PER_NODE_MAX,
     "the replicated state must be able to deduplicate all pending commands");
 
 struct pending_command {
     struct myco_list link;
-    uint64_t sequence, deadline_ns, sent_ns;
+    uint64_t
+        sequence; /* 0 while it waits for the JOIN, whose attempts would push it out of the window. */
+    uint64_t deadline_ns, sent_ns;
     uint8_t kind;
     bool may_be_logged; /* It has been sent, or this node has appended it. */
     struct myco_buf body;
@@ -34,7 +34,7 @@ struct myco_commands {
     struct myco_raft_log *log;
     struct myco_commands_events events;
     uint64_t self, generation, sequence, leader_hint;
-    struct myco_list pending; /* Ordered by sequence number. */
+    struct myco_list pending;
     size_t pending_count;
     struct myco_timer tick_timer;
     uint64_t last_warning_ns; /* When the last warning about a rejected command was written. */
@@ -161,11 +161,19 @@ static void skip_retired_sequences(struct myco_commands *commands)
     if (!record || record->max_sequence <= commands->sequence) return;
     commands->sequence = record->max_sequence;
     MYCO_LIST_EACH_OF (struct pending_command, pending, &commands->pending, link) {
-        pending->sequence = ++commands->sequence;
+        if (pending->sequence) pending->sequence = ++commands->sequence;
         pending->sent_ns = 0;
         if (pending->may_be_logged && !myco_command_precedes_join(pending->kind))
             pending->rejection = dropped_result;
     }
+}
+
+static bool is_window_full(const struct myco_commands *commands)
+{
+    uint64_t oldest = commands->sequence + 1;
+    MYCO_LIST_EACH_OF (const struct pending_command, pending, &commands->pending, link)
+        if (pending->sequence && pending->sequence < oldest) oldest = pending->sequence;
+    return MYCO_AT_LIMIT(PENDING_COMMANDS, commands->sequence + 1 - oldest);
 }
 
 static void send_to_leader(struct myco_commands *commands, struct pending_command *pending)
@@ -174,6 +182,8 @@ static void send_to_leader(struct myco_commands *commands, struct pending_comman
     struct myco_buf command = {0};
     skip_retired_sequences(commands);
     if (!leader || pending->rejection.status || awaits_join(commands, pending->kind)) return;
+    if (!pending->sequence && is_window_full(commands)) return;
+    if (!pending->sequence) pending->sequence = ++commands->sequence;
     myco_command_begin(
         &command, pending->kind, commands->self, commands->generation, pending->sequence);
     myco_buf_append(&command, &pending->body);
@@ -196,18 +206,14 @@ int myco_commands_submit(struct myco_commands *commands, uint8_t kind, struct my
         myco_buf_free(body);
         return MYCO_EVERSION;
     }
-    uint64_t oldest =
-        myco_list_empty(&commands->pending)
-            ? commands->sequence + 1
-            : MYCO_CONTAINER(commands->pending.next, struct pending_command, link)->sequence;
-    uint64_t reserve = awaits_join(commands, kind) ? JOIN_RESERVE : 0;
-    if (MYCO_AT_LIMIT(PENDING_COMMANDS, commands->sequence + 1 - oldest + reserve) ||
-        body->failed) {
+    bool must_wait = awaits_join(commands, kind);
+    if (body->failed || (must_wait ? MYCO_AT_LIMIT(PENDING_COMMANDS, commands->pending_count)
+                                   : is_window_full(commands))) {
         myco_buf_free(body);
         return MYCO_EFULL;
     }
     struct pending_command *pending = myco_alloc(sizeof *pending);
-    pending->sequence = ++commands->sequence;
+    pending->sequence = must_wait ? 0 : ++commands->sequence;
     pending->deadline_ns = myco_now_ns(commands->env) + timeout_ms * 1000000;
     pending->cb = cb;
     pending->data = data;
@@ -224,7 +230,7 @@ int myco_commands_submit(struct myco_commands *commands, uint8_t kind, struct my
 static struct pending_command *find_pending(const struct myco_commands *commands, uint64_t sequence)
 {
     MYCO_LIST_EACH_OF (struct pending_command, pending, &commands->pending, link)
-        if (pending->sequence == sequence) return pending;
+        if (sequence && pending->sequence == sequence) return pending;
     return NULL;
 }
 

@@ -4,11 +4,11 @@
 #include <string.h>
 
 #include "base/backoff.h"
-#include "base/internal_limits.h"
 #include "base/mem.h"
 #include "base/numbers.h"
 
-#define FULL_POLL_DIVISOR 12 /* A quorum check that takes 1/12 of the lease asks all voters. */
+#define WAITING_RENEWALS_MAX 4096 /* Limit of queued renewals. A power of two. */
+#define FULL_POLL_DIVISOR    12   /* A quorum check that takes 1/12 of the lease asks all voters. */
 /* A quorum check longer than 1/5 of the lease counts as lag. */
 #define LAG_THRESHOLD_LEASE_DIVISOR 5
 
@@ -323,9 +323,9 @@ void myco__grants_on_reply(
 
 static bool reserve_renewal_slot(struct myco_lease *lease)
 {
-    size_t count = lease->waiting_count + lease->covered_count + lease->deferred_count;
-    if (MYCO_AT_LIMIT(WAITING_RENEWALS, count)) return false;
-    if (count < lease->capacity) return true;
+    if (lease->waiting_count + lease->covered_count + lease->deferred_count < lease->capacity)
+        return true;
+    if (lease->capacity == WAITING_RENEWALS_MAX) return false;
     lease->capacity = lease->capacity ? 2 * lease->capacity : 16;
     lease->waiting = myco_realloc(lease->waiting, lease->capacity * sizeof *lease->waiting);
     lease->covered = myco_realloc(lease->covered, lease->capacity * sizeof *lease->covered);

@@ -14,6 +14,7 @@
 #include "core/election/election.h"
 #include "core/schedule/schedule.h"
 #include "core/serve/batch_codec.h"
+#include "sim/client_nodes.h"
 #include "sim/swarm/swarm.h"
 
 #define SEPTA_MAX     12
@@ -337,7 +338,7 @@ static bool find_work(const struct sim_node *node, struct myco_err *work_err)
     const struct sim_world *world = node->world;
     uint64_t ids[SIM_NODES_MAX];
     struct core_pending_work work = {.reachable = ids, .ignores_readers = true};
-    for (unsigned i = 0; i < world->options.nodes; i++)
+    for (unsigned i = 0; i < sim_host_count(world); i++)
         if (world->nodes[i].core) ids[work.reachable_count++] = world->nodes[i].identity.id;
     myco_core_find_work(node->core, &work);
     if (!work.busy.code && work.delay_ms == 0) CORE_WORK_IN_PROGRESS(&work, "an item stays due");

@@ -238,6 +238,26 @@ static void test_join(void)
     cluster_stop();
 }
 
+static void test_failing_joins(void)
+{
+    struct myco_buf body = {0};
+    cluster_start(3, 3, NO_STORE);
+    unsigned host = follower_host();
+    kill_node(host);
+    start_node(host);
+    muted_host = host;
+    cluster.accepts = drop_commands;
+    while (myco_commands_submit(
+               core_of(host)->commands, MYCO_COMMAND_SETS, &body, UINT32_MAX, NULL, NULL) == 0) {
+    }
+    run_for(340000);
+    ok(!core_of(host)->joined, "a node's JOIN times out more than 64 times");
+    unblock_window();
+    ok(holds_within(10000, are_running_nodes_ready, NULL),
+        "the commands that wait for the JOIN do not keep it from trying again");
+    cluster_stop();
+}
+
 int main(void)
 {
     test_refusal();
@@ -246,5 +266,6 @@ int main(void)
     test_loaded_shards();
     test_system_elections();
     test_join();
+    test_failing_joins();
     return plan_done();
 }

@@ -279,7 +279,7 @@ bool myco_shard_has_result_below(const struct myco_shard *shard, uint64_t client
     const struct client *client = myco_map_get(&shard->log.receipts.clients, client_id);
     if (client == NULL) return false;
     for (uint32_t i = client->first; i < client->end && client->entries[i].sequence < floor; i++)
-        if (client->entries[i].keep_s > 0) return true;
+        if (client->entries[i].keep_s > 0 || i - client->first >= SMALL_CAPACITY) return true;
     return false;
 }
 

@@ -119,16 +119,16 @@ static void test_release_spares_older_write(void)
 static void test_without_feature(void)
 {
     struct answer answer = {0};
-    myco_features_add(&node_options.hidden_features, MYCO_FEATURE_RECEIPT_EXPIRY);
+    node_options.hidden_features.words[1] = UINT64_C(1) << (MYCO_FEATURE_RECEIPT_EXPIRY - 64);
     start_cluster();
     use_septum_with_value();
     start_take(3000, &answer);
-    require(&answer, "take a value");
+    hold_replies();
+    myco_sim_crash_kind(trio.sim, client, MYCO_SIM_KILL);
     run_for(30000);
-    ok(kept_bytes() > 2 * VALUE_SIZE,
-        "without the feature, a client neither releases nor times its result");
+    ok(kept_bytes() > 2 * VALUE_SIZE, "without the feature, a client does not state its timeout");
     run_for(40000);
-    ok(kept_bytes() < VALUE_SIZE, "and the replicas free it after a minute");
+    ok(kept_bytes() < VALUE_SIZE, "and the replicas free its result after a minute");
     scenario_stop();
 }
 

@@ -319,6 +319,8 @@ static void test_read_after_timeout(const char *name, bool is_batch)
     myco_core_count_keys(core_of(primary), septum, myco_str(""), 0, on_answer, &count);
     ok(await(&single) == 0 && await(&batch) == 0 && await(&count) == 0 && count.count == 1,
         "a get, a batch and a count all find the write");
+    run_for(100);
+    get(primary, septum, KEY);
     ok(gate->table != NULL, "and direct reads resume");
 }
 

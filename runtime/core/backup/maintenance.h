@@ -131,7 +131,7 @@ struct backup_maintenance_state {
     /* The stream segments dropped by all manifests that this node wrote. */
     uint64_t dropped_segment_count;
     uint64_t checkpoint_ms, checkpoint_every_ms, expiry_every_ms;
-    uint64_t compacted_ms, compact_until_ms;
+    uint64_t compacted_ms, compact_until_ms, sparse_check_ms;
     /* The number of small objects now, and after the last compaction. */
     uint32_t small_objects, small_after_compaction;
     bool is_retention_set;
@@ -180,6 +180,9 @@ void backup_update_retention(struct core_backup *backup);
 /* Marks an object to be replaced by a new upload. This group of functions is in reupload.c. */
 bool backup_rewrite_mark(
     struct core_backup *backup, const char *key, enum backup_rewrite_reason reason);
+/* Marks each object that is more than twice as large as new snapshots of the shards that need it.
+ * Otherwise an idle shard would keep the obsolete data of others in the store. */
+void backup_rewrite_mark_sparse(struct core_backup *backup);
 /* Marks all objects for replacement, or only the small ones for BACKUP_REASON_COMPACT. */
 void backup_rewrite_mark_all(struct core_backup *backup, enum backup_rewrite_reason reason);
 /* Cancels planned re-uploads of objects that are gone, or whose reason is at most `max_reason`. */

@@ -11,6 +11,7 @@
 #define RECENT_UPLOAD_MS              15000
 #define COMPACT_INTERVAL_MS           (10 * 60 * 1000)
 #define EARLY_COMPACT_INTERVAL_MS_MIN 10000 /* Minimum gap between unscheduled compactions. */
+#define SPARSE_CHECK_INTERVAL_MS      (5 * 60 * 1000)
 #define COMPACT_WAIT_MS               30000
 #define OBJECTS_TO_COMPACT_MIN        16 /* Fewer small objects are not worth a compaction. */
 #define EARLY_COMPACT_OBJECTS         1024
@@ -109,6 +110,11 @@ void backup_rounds_tick(struct core_backup *backup)
     struct backup_maintenance_state *maintenance = backup->maintenance;
     uint64_t now_ms = myco_now_ms(backup->core->env);
     if (backup->manifest_dirty || !maintenance->is_retention_set) return;
+    if (now_ms - maintenance->sparse_check_ms >= SPARSE_CHECK_INTERVAL_MS &&
+        myco_state_feature(backup->core->state, MYCO_FEATURE_LARGE_DATA)) {
+        maintenance->sparse_check_ms = now_ms;
+        backup_rewrite_mark_sparse(backup);
+    }
     if (maintenance->rewrite_marks_changed) backup_leader_announce_uploads(backup, 0);
     if (maintenance->compact_until_ms) {
         if (now_ms < maintenance->compact_until_ms && backup_count_reupload_shards(backup)) return;

@@ -3,6 +3,7 @@
  * must be uploaded again. The list is derived from the manifest each time, so lost messages and new
  * primaries need no special case. An object is unmarked once it has left the manifest. */
 #include "base/hash.h"
+#include "base/numbers.h"
 #include "core/backup/maintenance.h"
 #include "core/backup/upload_backlog.h"
 #include "core/shards/replicas.h"
@@ -40,6 +41,37 @@ void backup_rewrite_mark_all(struct core_backup *backup, enum backup_rewrite_rea
         if (reason != BACKUP_REASON_COMPACT || object->size < BACKUP_SMALL_OBJECT_SIZE)
             mark_object_for_reupload(backup->maintenance, object->key, reason);
     }
+}
+
+/* Returns an upper estimate of the size of a new snapshot. Only large shards report their size. */
+static uint64_t snapshot_size(const struct myco_manifest_shard *shard)
+{
+    const struct myco_backup_section *first = shard->sections,
+                                     *last = first + shard->section_count - 1;
+    uint64_t stored_bytes = 0;
+    for (const struct myco_backup_section *section = first; section <= last; section++)
+        stored_bytes += section->size;
+    if (first->is_snapshot && first->to == last->to) return stored_bytes;
+    return min_u64(
+        stored_bytes, max_u64((uint64_t)last->memory_kib << 10, BACKUP_SMALL_OBJECT_SIZE));
+}
+
+void backup_rewrite_mark_sparse(struct core_backup *backup)
+{
+    const struct myco_manifest *manifest = &backup->manifest;
+    uint64_t *costs = myco_try_array(manifest->object_count + 1, sizeof *costs);
+    if (!costs) return; /* The next pass tries again. */
+    for (uint32_t i = 0; i < manifest->shard_count; i++) {
+        const struct myco_manifest_shard *shard = &manifest->shards[i];
+        uint64_t size = shard->section_count ? snapshot_size(shard) : 0;
+        for (uint32_t j = 0; j < shard->section_count; j++)
+            costs[shard->sections[j].object] += size;
+    }
+    for (uint32_t i = 0; i < manifest->object_count; i++)
+        if (manifest->objects[i].size > 2 * costs[i] + BACKUP_SMALL_OBJECT_SIZE)
+            mark_object_for_reupload(
+                backup->maintenance, manifest->objects[i].key, BACKUP_REASON_FULL);
+    myco_free(costs);
 }
 
 void backup_rewrite_prune_marks(struct core_backup *backup, enum backup_rewrite_reason max_reason)

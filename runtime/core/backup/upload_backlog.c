@@ -380,7 +380,7 @@ static void request_snapshot(
 /* Returns whether to upload a snapshot. One is due when the uploads since the last one reach
  * `section_limit` and the table's size, or far exceed that limit (a new primary does not know their
  * size). One is also due when the shard has shrunk, because a restore needs memory for its largest
- * size since the last snapshot. */
+ * size since the last snapshot, and so that deleted data leaves the store. */
 static bool is_snapshot_due(const struct core_replica *replica,
     const struct backup_shard_state *uploaded, uint32_t section_limit)
 {
@@ -389,6 +389,9 @@ static bool is_snapshot_due(const struct core_replica *replica,
     if (uploaded->peak_memory_bytes > memory + SHRINK_BYTES_FOR_SNAPSHOT_MIN &&
         uploaded->peak_memory_bytes > memory + memory / SNAPSHOT_SHRINK_DIVISOR)
         return true;
+    uint64_t logged_bytes = uploaded->appended_bytes + replica->bytes_since_upload;
+    uint64_t freed_bytes = max_u64(uploaded->peak_memory_bytes, memory) - memory;
+    if (core_copy_is_mostly_obsolete(replica, max_u64(logged_bytes, freed_bytes))) return true;
     return uploaded->section_count >= section_limit &&
            (uploaded->appended_bytes >= table_bytes ||
                uploaded->section_count >= SNAPSHOT_SECTIONS_FACTOR * section_limit);

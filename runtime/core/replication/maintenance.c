@@ -82,6 +82,9 @@ static void maintain_replica(struct core_replica *replica)
     core_limits_tick(replica->core, replica);
     core_partition_tick(replica);
     core_partition_update_metrics(replica);
+    if (myco_list_empty(&replica->snapshot_link) && !replica->loading_epoch &&
+        core_copy_is_mostly_obsolete(replica, replica->snapshot_bytes))
+        core_snapshot_schedule(replica);
     bool is_serving = core_replica_is_serving(replica);
     core_update_key_count(
         replica, is_serving ? myco_table_count(myco_shard_table(replica->shard)) : 0);

@@ -481,7 +481,9 @@ static int load_snapshot(uint64_t stream, uint64_t position, struct myco_slice b
 {
     struct myco_err err = {0};
     (void)position;
-    int rc = myco_shard_load_snapshot(get_replica(core, stream)->shard, bytes, &err);
+    struct core_replica *replica = get_replica(core, stream);
+    int rc = myco_shard_load_snapshot(replica->shard, bytes, &err);
+    replica->snapshot_bytes = core_replica_data_bytes(replica);
     return log_load_error(core, stream, rc, "cannot load a shard's snapshot", &err);
 }
 
@@ -489,8 +491,9 @@ static int load_snapshot_part(
     uint64_t stream, struct myco_slice chunk, bool first, bool last, void *core)
 {
     struct myco_err err = {0};
-    int rc =
-        myco_shard_load_snapshot_part(get_replica(core, stream)->shard, chunk, first, last, &err);
+    struct core_replica *replica = get_replica(core, stream);
+    int rc = myco_shard_load_snapshot_part(replica->shard, chunk, first, last, &err);
+    replica->snapshot_bytes = core_replica_data_bytes(replica);
     return log_load_error(core, stream, rc, "cannot load a shard's snapshot", &err);
 }
 

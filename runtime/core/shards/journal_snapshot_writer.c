@@ -8,10 +8,14 @@
 #include "core/shards/replicas.h"
 #include "env/time_slice.h"
 #include "store/journal.h"
+#include "store/shard_internal_table.h"
+#include "store/shard_receipts.h"
 #include "store/shard_streaming_snapshot.h"
 
 #define JOURNAL_GROWTH_DIVISOR 2 /* Snapshot a shard once its journal is 1/2 of its table's size. */
 #define FREE_DISK_SIZE_FACTOR  3
+#define OBSOLETE_SIZE_FACTOR   3
+#define OBSOLETE_BYTES_MIN     (64u * 1024)
 #define STEP_INTERVAL_MS       1
 #define PAUSE_FACTOR           4 /* The pause after a step is this many times its duration. */
 #define SNAPSHOT_PAUSE_MS_MAX  5 /* Short, because writes wait for a lagging snapshot. */
@@ -56,6 +60,7 @@ static bool begin_snapshot(struct core_snapshot_queue *snapshots)
     struct core_replica *replica = first_queued_replica(snapshots);
     const struct myco_table *table = myco_shard_table(replica->shard);
     struct myco_buf header = {0};
+    replica->snapshot_bytes = core_replica_data_bytes(replica);
     if (myco_state_feature(snapshots->core->state, MYCO_FEATURE_LARGE_DATA))
         snapshots->feed = myco_feed_new_for_journal(replica->shard, &header);
     else
@@ -148,6 +153,19 @@ bool core_snapshot_is_due(const struct core_replica *replica)
     return myco_journal_pinned_bytes(replica->core->journal, replica->journal_stream) >=
                table_bytes / JOURNAL_GROWTH_DIVISOR ||
            myco_disk_free_space(replica->core->options.disk) / FREE_DISK_SIZE_FACTOR < table_bytes;
+}
+
+uint64_t core_replica_data_bytes(const struct core_replica *replica)
+{
+    const struct myco_table *internal = myco_shard_internal_table(replica->shard);
+    return myco_table_bytes(myco_shard_table(replica->shard)) + replica->file_bytes +
+           (internal ? myco_table_bytes(internal) : 0) + myco_shard_receipts_bytes(replica->shard);
+}
+
+bool core_copy_is_mostly_obsolete(const struct core_replica *replica, uint64_t copy_bytes)
+{
+    return copy_bytes >
+           OBSOLETE_SIZE_FACTOR * core_replica_data_bytes(replica) + OBSOLETE_BYTES_MIN;
 }
 
 void core_snapshot_schedule(struct core_replica *replica)

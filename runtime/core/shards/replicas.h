@@ -68,7 +68,7 @@ struct core_replica {
     uint32_t name_tag; /* Of the septum's name, to detect a rename (serve/name_binding.h). */
     uint64_t renamed_at_offset; /* The last record that was applied under an earlier name. */
     uint64_t last_sequence;     /* The journal sequence of its last record. */
-    uint64_t snapshot_bytes;    /* The size of its table and receipts in its journal snapshot. */
+    uint64_t snapshot_bytes;    /* core_replica_data_bytes() at its last journal snapshot. */
     uint64_t loading_epoch;     /* The epoch for which it is loading a backup, or 0. */
     uint64_t primary_since_ms;
     uint64_t bytes_since_upload, writes_since_upload;
@@ -183,4 +183,8 @@ void core_snapshots_close(struct myco_core *core);
 void core_snapshots_stop(struct myco_core *core);
 void core_snapshot_schedule(struct core_replica *replica); /* Queues a snapshot for the journal. */
 bool core_snapshot_is_due(const struct core_replica *replica);
+/* Returns the size of the replica's tables, receipts and segment files. */
+uint64_t core_replica_data_bytes(const struct core_replica *replica);
+/* Returns whether most of a copy of this size is obsolete, so that a snapshot should replace it. */
+bool core_copy_is_mostly_obsolete(const struct core_replica *replica, uint64_t copy_bytes);
 void core_snapshot_cancel(struct core_replica *replica);

@@ -380,5 +380,6 @@ void sim_wipe_and_restore(struct sim_world *world)
     sim_forget_seen_raft_log(world);
     world->wiped_cluster_incarnation = incarnation;
     myco_sim_run_for(world->sim, 100);
-    for (unsigned i = 0; i < world->options.nodes; i++) myco_sim_start(world->sim, i);
+    for (unsigned i = 0; i < world->options.nodes; i++)
+        if (!myco_sim_is_running(world->sim, i)) myco_sim_start(world->sim, i);
 }

@@ -5,6 +5,7 @@
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
 #include "core/stream/stream.h"
+#include "sim/harsh/harsh.h"
 #include "sim/outbox.h"
 #include "sim/timed/timed.h"
 #include "store/key_range.h"
@@ -108,6 +109,7 @@ static bool record_job(const struct myco_table_item *item, void *data)
     if (!myco_timed_read(item->value, &job) || job.kind != MYCO_TIMED_JOB) return true;
     struct myco_slice queue = myco_timed_queue_name(item->key);
     if (myco_key_compare(queue, myco_str(SIM_JOBS_QUEUE)) == 0 ||
+        myco_key_compare(queue, myco_str(SIM_FAR_QUEUE)) == 0 ||
         myco_key_compare(queue, myco_str(SIM_LIMITED_QUEUE)) == 0)
         return true;
     struct sim_transaction *transaction =

@@ -43,6 +43,7 @@ void sim_inject_store_fault(
 void sim_check_store_budget(struct sim_world *world);
 
 /* ── wrong_clocks.c ── */
+#define SIM_FAR_QUEUE "far" /* Its job is not due during a run. */
 /* Before the faults: stores data with deadlines, and begins to check the cluster's time. */
 void sim_wrong_clocks_set_deadlines(struct sim_world *world);
 /* Once the cluster has recovered: checks those deadlines, and ends the checks. */

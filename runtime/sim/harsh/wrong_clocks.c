@@ -36,7 +36,6 @@
 #define TOLERANCE_MS      30000 /* For drift, and for the small steps that nodes follow at once. */
 #define DEADLINE_MS       (30 * MINUTE_MS)
 #define SHORT_TTL_MS      400
-#define QUEUE             "far"
 
 /* All offsets are relative to the true time. */
 struct watched_clock {
@@ -214,7 +213,7 @@ static int request_job(struct sim_world *world, enum myco_schedule_operation ver
 {
     struct myco_core *core = sim_find_usable_core(world, 0);
     struct sim_request *call = sim_request_new(world);
-    struct myco_schedule request = {.size = sizeof request, .verb = verb, .queue = QUEUE};
+    struct myco_schedule request = {.size = sizeof request, .verb = verb, .queue = SIM_FAR_QUEUE};
     if (!core) return MYCO_EUNAVAILABLE;
     if (verb == MYCO_SCHEDULE_PUSH) request.id = "job", request.delay_ms = DEADLINE_MS;
     myco_core_schedule(core, &request, sim_request_done, call);

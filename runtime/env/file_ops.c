@@ -141,6 +141,11 @@ int myco__dir_remove(struct myco_dir *dir, const char *path)
     return result == MYCO_ENOTFOUND ? 0 : result;
 }
 
+int myco__dir_sync_names(struct myco_dir *dir)
+{
+    return dir->change_flags ? 0 : error_code(myco_os_tree_sync_names(dir->tree));
+}
+
 /* Listings */
 
 void myco__dir_list_free(struct myco_dir_listing *list)

@@ -32,6 +32,7 @@ int myco__dir_rename(struct myco_dir *dir, const char *from, const char *to);
 int myco__dir_read_file(struct myco_dir *dir, const char *path, uint64_t offset, uint64_t size_max,
     struct myco_buf *bytes);
 int myco__dir_remove(struct myco_dir *dir, const char *path);
+int myco__dir_sync_names(struct myco_dir *dir);
 
 struct myco_dir_listing { /* Zero it before use, and free it even after an error. */
     struct myco_disk_entry *entries;

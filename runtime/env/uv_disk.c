@@ -63,6 +63,11 @@ static int disk_put_blocking(
     return result;
 }
 
+static int disk_sync_names(struct myco_disk *base)
+{
+    return myco__dir_sync_names(&as_uv_disk(base)->dir);
+}
+
 static uint64_t disk_free_space(struct myco_disk *base)
 {
     return myco_os_tree_free_space(as_uv_disk(base)->dir.tree);
@@ -281,6 +286,7 @@ static const struct myco_disk_ops disk_ops = {
     .rename = disk_rename,
     .latency = myco__uv_disk_latency,
     .list_lost = disk_list_lost_files,
+    .sync_names = disk_sync_names,
 };
 
 int myco_uv_disk_open(

@@ -64,24 +64,60 @@ uint64_t myco_os_tree_free_space(const struct myco_os_tree *tree)
 #endif
 }
 
-/* Makes a new name durable, or else removes it, because a retry would take it for durable. */
-static int sync_new_name(int dir_fd, const char *name, int unlink_flags)
+static int open_directory(int dir_fd, const char *name)
 {
-    int result = myco__os_sync_directory(dir_fd);
-    if (result < 0) unlinkat(dir_fd, name, unlink_flags);
-    return result;
+    return myco__os_open_at(dir_fd, name, MYCO_OS_READ, O_DIRECTORY | O_NOFOLLOW);
+}
+
+/* A directory that this process may not read or change has no names that it created. */
+static int ignore_if_forbidden(int result)
+{
+    return result == -EACCES || result == -EPERM || result == -EROFS ? 0 : result;
+}
+
+/* Makes the whole path of a directory durable, as far as it is on one file system. */
+static int sync_ancestors(int fd)
+{
+    struct stat inner, outer;
+    int parent = open_directory(fd, "..");
+    if (parent < 0) return ignore_if_forbidden(parent);
+    int result = fstat(fd, &inner) < 0 || fstat(parent, &outer) < 0 ? -errno : 0;
+    if (result == 0 && inner.st_dev == outer.st_dev && inner.st_ino != outer.st_ino) {
+        result = myco__os_sync_directory(parent);
+        if (result == 0) result = sync_ancestors(parent);
+    }
+    close(parent);
+    return ignore_if_forbidden(result);
+}
+
+static int stop_at_first_name(const char *name, void *data)
+{
+    (void)name, (void)data;
+    return 1;
+}
+
+/* Whoever has created a directory may not have synced it: that call is still running, or it failed,
+ * or its process died. So the call that is about to put the first name into it does that. */
+static int sync_path_if_empty(int fd)
+{
+    int copy = open_directory(fd, ".");
+    int result = copy < 0 ? copy : myco__os_list_fd(copy, stop_at_first_name, NULL);
+    return result == 0 ? sync_ancestors(fd) : result;
 }
 
 /* Opens a subdirectory. With MYCO_OS_CREATE, durably creates a missing one. */
 static int open_subdirectory(int dir_fd, const char *name, int flags)
 {
-    int fd = myco__os_open_at(dir_fd, name, MYCO_OS_READ, O_DIRECTORY | O_NOFOLLOW);
-    if (fd != -ENOENT || !(flags & MYCO_OS_CREATE)) return fd;
-    int result = myco__os_result(mkdirat(dir_fd, name, MYCO__DIRECTORY_MODE));
-    if (result == 0 && !(flags & MYCO_OS_TEMPORARY))
-        result = sync_new_name(dir_fd, name, AT_REMOVEDIR);
-    if (result < 0 && result != -EEXIST) return result; /* EEXIST: another call just created it. */
-    return open_subdirectory(dir_fd, name, 0);
+    int fd = open_directory(dir_fd, name);
+    if (!(flags & MYCO_OS_CREATE)) return fd;
+    if (fd == -ENOENT) {
+        if (mkdirat(dir_fd, name, MYCO__DIRECTORY_MODE) < 0 && errno != EEXIST) return -errno;
+        fd = open_directory(dir_fd, name);
+    }
+    int result = fd < 0 || (flags & MYCO_OS_TEMPORARY) ? 0 : sync_path_if_empty(fd);
+    if (result >= 0) return fd;
+    close(fd);
+    return result;
 }
 
 static void close_parent(const struct myco_os_tree *tree, int fd)
@@ -105,8 +141,9 @@ static int open_parent(const struct myco_os_tree *tree, const char **path, int f
 static int create_durably(int parent, const char *name, int flags)
 {
     int fd = myco__os_open_at(parent, name, flags, O_NOFOLLOW);
-    int result = fd < 0 || (flags & MYCO_OS_TEMPORARY) ? 0 : sync_new_name(parent, name, 0);
+    int result = fd < 0 || (flags & MYCO_OS_TEMPORARY) ? 0 : myco__os_sync_directory(parent);
     if (result == 0) return fd;
+    unlinkat(parent, name, 0); /* A retry would take the name for durable. */
     close(fd);
     return result;
 }
@@ -128,9 +165,11 @@ int myco_os_tree_rename(
     int parent = open_parent(tree, &to, flags);
     if (parent < 0) return parent;
     int result = myco__os_rename_at(tree->fd, from, parent, to, flags);
-    if (result == 0 && !(flags & MYCO_OS_TEMPORARY)) result = myco__os_sync_directory(parent);
+    /* An existing file may come from a call that did not get to sync it. */
+    bool must_sync = (result == 0 || result == -EEXIST) && !(flags & MYCO_OS_TEMPORARY);
+    int sync_result = must_sync ? myco__os_sync_directory(parent) : 0;
     close_parent(tree, parent);
-    return result;
+    return sync_result < 0 ? sync_result : result;
 }
 
 int myco_os_tree_remove(const struct myco_os_tree *tree, const char *path, int flags)
@@ -177,4 +216,19 @@ int myco_os_tree_list(
 {
     struct listing listing = {open_subdirectory(tree->fd, *path ? path : ".", 0), visit, data};
     return listing.fd < 0 ? listing.fd : myco__os_list_fd(listing.fd, visit_name, &listing);
+}
+
+static int sync_if_directory(const char *name, const struct myco_os_file_info *info, void *root_fd)
+{
+    if (info->type != MYCO_OS_DIRECTORY) return 0;
+    int fd = open_directory(*(int *)root_fd, name);
+    int result = fd < 0 ? fd : myco__os_sync_directory(fd);
+    if (fd >= 0) close(fd);
+    return result == -ENOENT ? 0 : ignore_if_forbidden(result);
+}
+
+int myco_os_tree_sync_names(const struct myco_os_tree *tree)
+{
+    int root_fd = tree->fd, result = myco_os_tree_list(tree, "", sync_if_directory, &root_fd);
+    return result < 0 ? result : myco__os_sync_directory(root_fd);
 }

@@ -243,3 +243,9 @@ int myco_os_tree_list(
     free(listing);
     return result;
 }
+
+/* NTFS logs changes in order, so one sync covers all directories. */
+int myco_os_tree_sync_names(const struct myco_os_tree *tree)
+{
+    return myco__os_sync_names(tree->path);
+}

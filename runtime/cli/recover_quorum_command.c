@@ -188,6 +188,8 @@ static void print_survivor(const struct recover_context *recover)
         (unsigned long long)recover->state->incarnation);
     printf("last log entry  term %llu index %llu\n", (unsigned long long)recovery->last_term,
         (unsigned long long)recovery->last_index);
+    if (recovery->has_lost_records)
+        printf("damaged log     later entries are lost, and so are the septa that they created\n");
     for (size_t i = 0; i < recovery->server_count; i++)
         printf("%-15s %s (%016llx)\n", myco_role_name(recovery->servers[i].role),
             member_name(recover, recovery->servers[i].id),
@@ -238,10 +240,11 @@ static void print_outcome(const struct recover_context *recover)
         printf("nothing was changed (--dry-run)\n");
         return;
     }
-    printf("recovered: start this node, then start all other nodes with empty data directories\n");
+    printf("recovered: start this node, then start all other nodes with empty data directories, "
+           "and keep their old ones\n");
     if (!myco_state_feature(recover->state, MYCO_FEATURE_REMOVAL))
-        printf("the cluster runs an older version that cannot ban the lost nodes: delete their "
-               "data directories\n");
+        printf("the cluster runs an older version that cannot ban the lost nodes: never start "
+               "them with their old directories\n");
     printf("then run pulse doctor: if a shard is older than its backup, it stays unavailable until "
            "you run `pulse hypha accept-loss`\n");
     print_lost_shards(recover, true);

@@ -3,6 +3,7 @@
 
 #include "base/hash.h"
 #include "consensus/leader/command_submission.h"
+#include "consensus/raft/snapshot_request.h"
 #include "consensus/state/invariants.h"
 #include "core/assembly.h"
 #include "core/common/subsystem.h"
@@ -59,8 +60,13 @@ static void apply_command(uint64_t index, uint64_t term, struct myco_slice comma
     core_note_activity(core);
     (void)myco_command_read_header(command, &head); /* myco_state_apply() rejects a bad one. */
     core->applying_command_kind = head.kind;
+    unsigned feature_count = myco_features_count(core->state->features_active);
     int is_unknown_command = myco_state_apply(core->state, command, &result);
     core->applying_command_kind = 0;
+    /* An older release reads the features of the snapshot, and refuses the directory by its version,
+     * before it would take newer records in the journal for corruption. */
+    if (myco_features_count(core->state->features_active) != feature_count)
+        myco_raft_log_request_snapshot(core->log, index);
     if (is_unknown_command) { /* Skipping the command would make this node's state diverge. */
         char message[128];
         snprintf(message, sizeof message,

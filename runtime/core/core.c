@@ -174,12 +174,15 @@ static void create_layers(struct myco_core *core)
 
 static int open_raft_log(struct myco_core *core, struct myco_err *err)
 {
+    uint64_t cluster_id;
+    int rc = myco_cluster_id_read(core->options.disk, &cluster_id, err);
     struct myco_raft_log_options options = {.env = core->env,
         .disk = core->options.disk,
         .dir = "consensus",
-        .self = core->identity.id};
+        .self = core->identity.id,
+        .must_exist = cluster_id != 0};
     struct myco_raft_log_events events = core_log_events(core);
-    return myco_raft_log_open(&options, &events, &core->log, err);
+    return rc ? rc : myco_raft_log_open(&options, &events, &core->log, err);
 }
 
 int myco_core_open(const struct myco_core_options *options, const struct myco_identity *identity,

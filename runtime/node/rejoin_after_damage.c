@@ -59,12 +59,12 @@ int node_data_start_rejoin(struct myco *node, struct myco_err *err)
     if (is_mount_or_symlink(node->data))
         return myco_err(err, corruption_err.code,
             "%.160s; the data directory is a mount point or symbolic link, so it cannot be moved "
-            "aside: empty it to join as a new node",
+            "aside: move its contents to join as a new node",
             corruption_err.message);
     MYCO_ERROR(&node->log, "hypha",
         "this node's data is corrupted. The node is rejoining as a new member and will copy data "
-        "from the others. Its old directory will be renamed, not deleted. If most nodes are "
-        "corrupted, run `mycorrizal recover` on an intact one",
+        "from the others. Its old directory will be renamed, not deleted. This needs a majority of "
+        "the voters",
         "data=%s damage=\"%s\"", node->data, corruption_err.message);
     node->rejoin_dir = node_path_with_suffix(node->data, ".anew");
     node->options.expect = 0;

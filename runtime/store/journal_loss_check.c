@@ -176,7 +176,7 @@ static int check_snapshots(struct myco_journal *journal, struct myco_reader *in,
             found == 0 ? "missing" : "older than the version that the journal requires");
     }
     if (!in->failed) return 0;
-    return myco_err(err, MYCO_ECORRUPT, "%s: corrupted at offset 0: bad checksum", path);
+    return myco_err(err, MYCO_ECORRUPT, "%s: corrupted at offset 0: wrong size", path);
 }
 
 int myco__audit_check_snapshots(
@@ -188,8 +188,12 @@ int myco__audit_check_snapshots(
     if (!journal->loss_check.enabled) return 0;
     int status = myco__journal_read_file(journal, inventory_path(journal, path), &bytes, err);
     journal->loss_check.uses_inventory = journal->loss_check.has_inventory = status == 0;
-    if (status == 0) {
-        struct myco_reader in = crc_checked_reader(&bytes);
+    struct myco_reader in = crc_checked_reader(&bytes);
+    if (status == 0 && in.failed) {
+        journal->loss_check.has_inventory = false;
+        MYCO_WARN(journal->env->log, "journal",
+            "the list of snapshots is corrupted, and will be written again", "file=%s", path);
+    } else if (status == 0) {
         status = check_snapshots(journal, &in, trimmed, path, err);
     }
     myco_buf_free(&bytes);

@@ -205,10 +205,14 @@ static int load_bootstrap_promise(struct myco_bootstrap *bootstrap, struct myco_
     promise->is_formed = myco_read_u8(&in);
     bool ok = read_id_list(&in, promise);
     uint32_t crc = ok ? myco_crc32c(0, bytes, (size_t)(in.at - bytes)) : 0;
-    if (!ok || myco_read_u32(&in) != crc || in.failed)
+    if (ok && myco_read_u32(&in) == crc && !in.failed) return 0;
+    *promise = (struct bootstrap_promise){0};
+    if (myco_raft_log_is_empty(bootstrap->options.log))
         return myco_err(err, MYCO_ECORRUPT,
             "the file 'pledge' in the data directory is corrupted. This node has never been part "
-            "of a cluster, so delete its data directory");
+            "of a cluster, so start it with a new data directory");
+    MYCO_WARN(bootstrap->options.env->log, "nodosum",
+        "the file 'pledge' is corrupted, and is ignored because the cluster has formed", NULL);
     return 0;
 }
 

@@ -13,6 +13,7 @@
  * write, and falling back to the older one would forget a vote. So a crash leaves at least one copy
  * intact, which is the older one only if the write never returned, and each copy can repair the
  * other. `synced` is how much of `segment` was durable at the time; a shorter segment is corrupt.
+ * Soon after each append, those two fields of the first copy are updated without a sync.
  *
  * A segment has a header, followed by records:
  *
@@ -26,8 +27,9 @@
  * conflicting suffix is truncated without overwriting any byte. Only one write is in flight at a
  * time, so only the last one can be torn; `synced` is how much was durable before it.
  *
- * A partial record, or only zeros, at the end of the last segment is truncated with a warning. Any
- * other CRC mismatch is corruption.
+ * A power failure can leave any contents in the sectors of that write. So the last segment is
+ * truncated at its first invalid record, with a warning, unless the meta file or a later record says
+ * that it had been synced. Any other CRC mismatch is corruption.
  *
  * A snapshot has the same format on disk and on the wire:
  *

@@ -34,6 +34,7 @@ _Static_assert(RAFT_VERSION_MAJOR == 0 && RAFT_VERSION_MINOR == 22, "written for
 #define MYCO__RAFT_COMMAND_SIZE_MAX       (1u << 20)
 #define MYCO__RAFT_PENDING_SIZE_MAX       (16u << 20) /* Bytes of a leader's uncommitted entries. */
 #define MYCO__RAFT_SERVERS_MAX            32
+#define MYCO__RAFT_TERM_JUMP              1000 /* Exceeds the terms that pass without a committed entry. */
 #define MYCO__RAFT_PATH_MAX               192
 #define MYCO__RAFT_ADDRESS_SIZE           17          /* An ID in hexadecimal, for libraft. */
 #define MYCO__RAFT_SNAPSHOT_TRIGGER_BYTES (32u << 20) /* Log bytes that trigger a snapshot. */
@@ -276,6 +277,8 @@ struct myco__raft_disk_state {
     int temporary_error; /* While it is set, `retry_timer` retries once a second. */
     bool has_torn_tail;  /* An incomplete write after `offset` must be truncated. */
     struct myco_timer retry_timer;
+    struct myco_timer progress_timer; /* Runs between two writes of the log's progress. */
+    bool is_writing_progress;
     char (*obsolete)[MYCO__RAFT_PATH_MAX]; /* Files to be deleted, in this order. */
     size_t obsolete_count;
     bool is_deleting_obsolete_files;
@@ -302,6 +305,9 @@ struct myco_raft_log {
     struct myco_disk *disk;
     char dir[128];
     uint64_t self;
+    bool must_exist;
+    bool is_recovering;    /* The log is loaded without changes, and despite a damaged end. */
+    bool has_lost_records; /* Only then. */
     unsigned election_ms, heartbeat_ms, snapshot_threshold, snapshot_trailing;
     struct myco_raft_log_events events;
     struct {
@@ -344,8 +350,9 @@ struct myco_raft_log {
         size_t size;
         bool in_progress;
         unsigned failures;
-        uint64_t retry_index;   /* After a failed snapshot, retry once this index is applied. */
-        uint64_t damaged_index; /* The last snapshot in which the scrub found damage, or 0. */
+        uint64_t retry_index;     /* After a failed snapshot, retry once this index is applied. */
+        uint64_t requested_index; /* See snapshot_request.h. */
+        uint64_t damaged_index;   /* The last snapshot in which the scrub found damage, or 0. */
         struct {
             uint64_t to, index, at_ms;
         } sent[MYCO__RAFT_SERVERS_MAX];
@@ -439,6 +446,8 @@ void myco__raft_retry_vote_write(struct myco_raft_log *log); /* Does nothing unl
 void myco__raft_hold_message(
     struct myco_raft_log *log, uint64_t to, bool bulk, struct myco_buf *payload);
 void myco__raft_vote_close(struct myco_raft_log *log);
+/* Records soon how much of the log is synced, without another sync. */
+void myco__raft_record_progress(void *log);
 
 void myco__raft_update_election_timeout(struct myco_raft_log *log); /* Updates election_ms. */
 /* Returns how much longer a vote request and its response take than on fast hardware. */

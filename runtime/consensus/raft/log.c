@@ -16,6 +16,7 @@ int myco__raft_apply_options(
     log->env = options->env;
     log->disk = options->disk;
     log->self = options->self;
+    log->must_exist = options->must_exist;
     log->election_ms = or_default_u32(options->election_ms, DEFAULT_ELECTION_MS);
     log->backoff.base_ms = log->election_ms;
     log->heartbeat_ms = or_default_u32(options->heartbeat_ms, DEFAULT_HEARTBEAT_MS);
@@ -81,6 +82,8 @@ void myco_raft_log_close(struct myco_raft_log *log)
 {
     if (log == NULL) return;
     myco__raft_stop_timers(log);
+    if (log->is_raft_initialized) myco__raft_record_progress(log);
+    myco_timer_stop(&log->store.progress_timer);
     myco_defer_cancel(&log->dispatch_task);
     myco__tail_close(log);
     MYCO_LIST_EACH (link, &log->pending_ios) {

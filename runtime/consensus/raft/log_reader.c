@@ -19,7 +19,10 @@ struct log_loader {
     struct myco_raft_log *log;
     struct myco_err *err;
     struct file_number_list segments, snapshots; /* Ascending, because the listing is sorted. */
+    size_t file_count;
+    uint64_t corrupt_snapshot_index;
     bool has_meta;
+    bool has_lost_term; /* The meta file is missing or corrupt. */
 };
 
 static int corruption_error(
@@ -43,6 +46,7 @@ static void on_list(int status, const struct myco_disk_entry *entries, size_t co
     struct log_loader *loader = data;
     size_t prefix_size = strlen(loader->log->dir) + 1;
     if (status != 0) return;
+    loader->file_count = count;
     for (size_t i = 0; i < count; i++) {
         const char *name = entries[i].path + prefix_size;
         uint64_t number;
@@ -71,18 +75,19 @@ int myco__raft_read_file(struct myco_raft_log *log, const char *path, int flags,
     return status ? myco_err(err, status, "cannot read %s: %s", path, myco_strerror(status)) : 0;
 }
 
-/* Creates the file that stores the Raft term and vote. It may replace an incomplete file only on a
- * node without entries or a snapshot, because such a node has never voted. */
-static int create_term_and_vote_file(struct log_loader *loader, const char *path)
+int myco_raft_log_read_owner(
+    struct myco_disk *disk, const char *dir, uint64_t *id, uint64_t *sequence, struct myco_err *err)
 {
-    struct myco_raft_log *log = loader->log;
-    myco__raft_close_file(log, &log->store.meta);
-    int status =
-        log->disk->ops->open(log->disk, path, MYCO_DISK_CREATE, &log->store.meta, loader->err);
+    uint8_t bytes[MYCO__RAFT_META_SIZE];
+    char path[MYCO__RAFT_PATH_MAX];
+    struct myco__raft_meta meta;
+    size_t size;
+    snprintf(path, sizeof path, "%s/meta", dir);
+    int status = myco_disk_read_start(disk, path, bytes, sizeof bytes, &size, err);
     if (status != 0) return status;
-    status = myco__raft_store_vote(log, 0, 0);
-    if (status != 0)
-        return myco_err(loader->err, status, "cannot write %s: %s", path, myco_strerror(status));
+    if (myco__raft_meta_read(myco_bytes(bytes, size), &meta) < 0) return MYCO_ECORRUPT;
+    *id = meta.self;
+    *sequence = meta.sequence;
     return 0;
 }
 
@@ -90,37 +95,26 @@ static int load_meta(struct log_loader *loader)
 {
     struct myco_raft_log *log = loader->log;
     struct myco__raft_meta *meta = &log->store.saved;
-    bool is_new_log = loader->segments.count == 0 && loader->snapshots.count == 0;
+    struct myco_buf bytes = {0};
     char path[MYCO__RAFT_PATH_MAX];
     myco__raft_meta_path(log, path);
-    if (!loader->has_meta)
-        return is_new_log ? create_term_and_vote_file(loader, path)
-                          : corruption_error(loader, path, 0,
-                                "the file is missing (it stores the Raft term and vote)");
-
-    struct myco_buf bytes = {0};
-    int status =
-        myco__raft_read_file(log, path, MYCO_DISK_RESERVE, &log->store.meta, &bytes, loader->err);
-    if (status == 0) {
-        status = myco__raft_meta_read(myco_buf_as_slice(&bytes), meta);
-        if (status == 1) {
-            MYCO_WARN(log->env->log, "consensus",
-                "one of the two stored copies of the Raft term and vote is corrupted; using the "
-                "other",
-                "file=%s term=%" PRIu64, path, meta->term);
-            status = 0;
-        } else if (status != 0) {
-            *meta = (struct myco__raft_meta){0};
-            status = is_new_log ? create_term_and_vote_file(loader, path)
-                                : corruption_error(loader, path, 0,
-                                      "both copies of the Raft term and vote are corrupted");
-        }
-    }
+    if (log->must_exist && loader->file_count == 0)
+        return corruption_error(loader, path, 0, "the consensus log is missing");
+    int status = loader->has_meta ? myco__raft_read_file(log, path, MYCO_DISK_RESERVE,
+                                        &log->store.meta, &bytes, loader->err)
+                                  : 0;
+    int corrupt_copies = myco__raft_meta_read(myco_buf_as_slice(&bytes), meta);
     myco_buf_free(&bytes);
-    if (status == 0 && meta->self != log->self)
-        return myco_err(loader->err, MYCO_EINVAL,
-            "the Raft state file %s belongs to server %016" PRIx64, path, meta->self);
-    return status;
+    if (status != 0) return status;
+    loader->has_lost_term = corrupt_copies < 0;
+    if (loader->has_lost_term) *meta = (struct myco__raft_meta){.self = log->self};
+    if (corrupt_copies == 1)
+        MYCO_WARN(log->env->log, "consensus",
+            "one of the two stored copies of the Raft term and vote is corrupted; using the other",
+            "file=%s term=%" PRIu64, path, meta->term);
+    if (meta->self == log->self) return 0;
+    return myco_err(loader->err, MYCO_EINVAL,
+        "the Raft state file %s belongs to server %016" PRIx64, path, meta->self);
 }
 
 static int load_snapshot(
@@ -137,9 +131,12 @@ static int load_snapshot(
     if (file != NULL) log->disk->ops->close(file);
     if (status != 0) return status;
     if (myco__raft_snapshot_read(myco_buf_as_slice(state), snapshot) != 0 ||
-        snapshot->index != newest_index)
-        return corruption_error(loader, path, 0, "the snapshot has a wrong checksum");
-    if (snapshot->term > log->store.saved.term)
+        snapshot->index != newest_index) {
+        *snapshot = (struct myco__raft_snapshot){0};
+        loader->corrupt_snapshot_index = newest_index;
+        return 0;
+    }
+    if (snapshot->term > log->store.saved.term && !loader->has_lost_term)
         return corruption_error(
             loader, path, 0, "the snapshot's term is higher than the stored term");
     log->snapshot.index = snapshot->index;
@@ -149,13 +146,6 @@ static int load_snapshot(
         myco__raft_queue_delete(log, path);
     }
     return 0;
-}
-
-static bool is_all_zero(const uint8_t *bytes, size_t size)
-{
-    for (size_t i = 0; i < size; i++)
-        if (bytes[i] != 0) return false;
-    return true;
 }
 
 /* Appends a record to the cache, replacing entries from its index on. Returns an error or NULL. */
@@ -183,50 +173,69 @@ struct segment_end_offsets {
     uint64_t end, synced;
 };
 
-/* Loads all records of a segment. Only the last segment may end in an incomplete write. */
-static int load_records(struct log_loader *loader, const char *path, struct myco_slice bytes,
-    bool is_last, uint64_t *index_max, struct segment_end_offsets *extent)
+static bool read_header_at(struct myco_slice bytes, size_t offset, struct myco__raft_record *record)
 {
-    const uint8_t *data = bytes.data;
-    size_t offset = MYCO__RAFT_SEGMENT_HEADER_SIZE;
-    *extent = (struct segment_end_offsets){offset, offset};
-    while (offset < bytes.size) {
-        struct myco__raft_record record;
-        size_t left = bytes.size - offset;
-        bool has_header = left >= MYCO__RAFT_RECORD_HEADER_SIZE;
-        if (is_last && (!has_header || is_all_zero(data + offset, left))) break;
-        if (!has_header)
-            return corruption_error(loader, path, offset, "the log record is truncated");
-        if (myco__raft_record_read(
-                myco_bytes(data + offset, MYCO__RAFT_RECORD_HEADER_SIZE), &record) != 0)
-            return corruption_error(loader, path, offset, "the record header has a wrong checksum");
-        if (record.synced_size > offset)
-            return corruption_error(loader, path, offset, "the log record is out of sequence");
-        if (record.size > left - MYCO__RAFT_RECORD_HEADER_SIZE) {
-            if (is_last) break;
-            return corruption_error(loader, path, offset, "the log record is truncated");
-        }
-        const uint8_t *body = data + offset + MYCO__RAFT_RECORD_HEADER_SIZE;
-        if (myco_crc32c(0, body, record.size) != record.crc)
-            return corruption_error(loader, path, offset, "the record has a wrong checksum");
-        const char *error = cache_record(&loader->log->cache, &record, body);
-        if (error != NULL) return corruption_error(loader, path, offset, error);
-        if (record.index > *index_max) *index_max = record.index;
-        offset += MYCO__RAFT_RECORD_HEADER_SIZE + record.size;
-        *extent = (struct segment_end_offsets){offset, record.synced_size};
-    }
-    return 0;
+    struct myco_slice header =
+        myco_bytes((const uint8_t *)bytes.data + offset, MYCO__RAFT_RECORD_HEADER_SIZE);
+    return bytes.size - offset >= header.size && myco__raft_record_read(header, record) == 0;
 }
 
-/* Fails if the log is shorter than the durable size that the meta file has recorded. */
-static int check_not_truncated(
-    struct log_loader *loader, const char *path, uint64_t sequence, uint64_t end)
+/* Reads the record that follows `extent`. Returns an error or NULL. A write either starts with that
+ * record or continues the previous one, which tells it from a record of a deleted segment. */
+static const char *read_record(
+    struct myco_slice bytes, struct segment_end_offsets extent, struct myco__raft_record *record)
 {
-    const struct myco__raft_meta *meta = &loader->log->store.saved;
+    size_t offset = (size_t)extent.end, body_offset = offset + MYCO__RAFT_RECORD_HEADER_SIZE;
+    if (body_offset > bytes.size) return "the log record is truncated";
+    if (!read_header_at(bytes, offset, record)) return "the record header has a wrong checksum";
+    bool is_initial = offset == MYCO__RAFT_SEGMENT_HEADER_SIZE && record->synced_size == 0;
+    if (record->synced_size != offset && record->synced_size != extent.synced && !is_initial)
+        return "the log record is out of sequence";
+    if (record->size > bytes.size - body_offset) return "the log record is truncated";
+    if (myco_crc32c(0, (const uint8_t *)bytes.data + body_offset, record->size) != record->crc)
+        return "the record has a wrong checksum";
+    return NULL;
+}
+
+/* Returns whether the last segment is known to have been synced beyond its intact records. */
+static bool was_synced_beyond(
+    const struct myco_raft_log *log, uint64_t sequence, struct myco_slice bytes, size_t end)
+{
+    const struct myco__raft_meta *meta = &log->store.saved;
+    struct myco__raft_record later;
     if (meta->segment > sequence || (meta->segment == sequence && meta->synced_size > end))
-        return corruption_error(loader, path, end,
-            "the log is truncated: records that had been synced to disk are missing from its end");
-    return 0;
+        return true;
+    for (size_t offset = end + 1; offset < bytes.size; offset++)
+        if (read_header_at(bytes, offset, &later) && later.synced_size > end &&
+            later.synced_size <= offset && later.index > myco__raft_cache_last(&log->cache))
+            return true;
+    return false;
+}
+
+/* Loads all records of a segment. Only the last segment may end in an incomplete write. */
+static int load_records(struct log_loader *loader, const char *path, struct myco_slice bytes,
+    bool is_last, struct segment_end_offsets *extent)
+{
+    struct myco_raft_log *log = loader->log;
+    struct myco__raft_segment_file *file = &log->store.files[log->store.file_count - 1];
+    struct myco__raft_record record;
+    const char *damage = NULL;
+    extent->end = extent->synced = MYCO__RAFT_SEGMENT_HEADER_SIZE;
+    while (extent->end < bytes.size && !(damage = read_record(bytes, *extent, &record))) {
+        uint64_t body_offset = extent->end + MYCO__RAFT_RECORD_HEADER_SIZE;
+        const char *error =
+            cache_record(&log->cache, &record, (const uint8_t *)bytes.data + body_offset);
+        if (error != NULL) return corruption_error(loader, path, extent->end, error);
+        if (record.index > file->index_max) file->index_max = record.index;
+        *extent = (struct segment_end_offsets){body_offset + record.size, record.synced_size};
+    }
+    if (!is_last) return damage ? corruption_error(loader, path, extent->end, damage) : 0;
+    log->has_lost_records = was_synced_beyond(log, file->sequence, bytes, (size_t)extent->end);
+    if (!log->has_lost_records || log->is_recovering) return 0;
+    return corruption_error(loader, path, extent->end,
+        damage ? damage
+               : "the log is truncated: records that had been synced to disk are missing from its "
+                 "end");
 }
 
 /* Truncates an incomplete write, and rewrites the last records, which may be only in the page cache
@@ -289,14 +298,13 @@ static int load_segment(struct log_loader *loader, uint64_t sequence, bool is_la
     }
     myco__raft_register_segment(log, sequence, header.base_index);
     if (header.obsoletes_older) myco__raft_delete_segments(log, UINT64_MAX);
-    uint64_t *index_max = &store->files[store->file_count - 1].index_max;
-    status = load_records(loader, path, myco_buf_as_slice(&bytes), is_last, index_max, &ends);
+    status = load_records(loader, path, myco_buf_as_slice(&bytes), is_last, &ends);
     if (status == 0) store->offset = ends.end;
-    if (status == 0 && is_last) status = check_not_truncated(loader, path, sequence, ends.end);
     if (status == 0 && is_last) {
         store->segment = file;
         file = NULL;
-        status = repair_tail(loader, path, myco_buf_as_slice(&bytes), ends);
+        if (!log->is_recovering)
+            status = repair_tail(loader, path, myco_buf_as_slice(&bytes), ends);
     }
 out:
     myco_buf_free(&bytes);
@@ -321,6 +329,22 @@ static int load_segments(struct log_loader *loader)
         if (status != 0) return status;
     }
     return 0;
+}
+
+/* A corrupt snapshot is not needed while the log has all of its entries. */
+static int discard_corrupt_snapshot(struct log_loader *loader, int segments_status)
+{
+    struct myco_raft_log *log = loader->log;
+    char path[MYCO__RAFT_PATH_MAX];
+    myco__raft_snapshot_path(log, loader->corrupt_snapshot_index, path);
+    if (segments_status != 0 && segments_status != MYCO_ECORRUPT) return segments_status;
+    if (segments_status != 0 || log->cache.first != 1 ||
+        myco__raft_cache_last(&log->cache) < loader->corrupt_snapshot_index)
+        return corruption_error(loader, path, 0, "the snapshot has a wrong checksum");
+    MYCO_WARN(log->env->log, "consensus", "replaying the log instead of its corrupted snapshot",
+        "file=%s", path);
+    int status = log->disk->ops->remove(log->disk, path);
+    return status ? myco_disk_err(loader->err, status, log->disk, path, "delete a snapshot") : 0;
 }
 
 /* Without a snapshot, the log must begin with the first configuration. */
@@ -352,7 +376,7 @@ static int reconcile_with_snapshot(
     if (!follows_snapshot && (snapshot_entry == NULL || snapshot_entry->term != snapshot->term)) {
         bool had_entries = cache->count > 0;
         myco__raft_cache_reset(cache, snapshot->index + 1);
-        if (had_entries) {
+        if (had_entries && !log->is_recovering) {
             int status = myco__raft_write_segment_sync(log, snapshot->index, true, loader->err);
             if (status != 0) return status;
             myco__raft_delete_segments(log, UINT64_MAX);
@@ -363,16 +387,42 @@ static int reconcile_with_snapshot(
     return 0;
 }
 
-static int check_last_entry_term(struct log_loader *loader)
+/* A server that has lost its term and vote continues in a term in which it cannot have voted. A
+ * higher term is always safe, and costs one election. A server without entries has never voted. */
+static int check_or_replace_term(struct log_loader *loader)
 {
-    const struct myco_raft_log *log = loader->log;
+    struct myco_raft_log *log = loader->log;
     const struct myco__raft_entry *last =
         myco__raft_cache_at(&log->cache, myco__raft_cache_last(&log->cache));
-    if (last == NULL || last->term <= log->store.saved.term) return 0;
+    uint64_t last_term = last != NULL ? last->term : log->snapshot.term;
     char path[MYCO__RAFT_PATH_MAX];
+    if (last_term <= log->store.saved.term) return 0;
     myco__raft_meta_path(log, path);
-    return corruption_error(
-        loader, path, 0, "the stored Raft term is older than the last log entry");
+    if (!loader->has_lost_term)
+        return corruption_error(
+            loader, path, 0, "the stored Raft term is older than the last log entry");
+    log->store.saved.term = last_term + MYCO__RAFT_TERM_JUMP;
+    MYCO_WARN(log->env->log, "consensus",
+        "the stored Raft term and vote are missing or corrupted; continuing in a new term",
+        "file=%s term=%" PRIu64, path, log->store.saved.term);
+    return 0;
+}
+
+/* Rewrites the meta file, to record the current end of the log and to repair a corrupt copy. */
+static int rewrite_meta(struct log_loader *loader)
+{
+    struct myco_raft_log *log = loader->log;
+    char path[MYCO__RAFT_PATH_MAX];
+    int status = 0;
+    myco__raft_meta_path(log, path);
+    if (!loader->has_meta)
+        status = log->disk->ops->open(log->disk, path, MYCO_DISK_CREATE, &log->store.meta, NULL);
+    else if (loader->has_lost_term)
+        status = log->disk->ops->truncate(log->store.meta, 0); /* Its size may be wrong. */
+    if (status == 0)
+        status = myco__raft_store_vote(log, log->store.saved.term, log->store.saved.vote);
+    if (status == 0) return 0;
+    return myco_disk_err(loader->err, status, log->disk, log->dir, "write the Raft term and vote");
 }
 
 int myco__raft_load(struct myco_raft_log *log, struct myco__raft_snapshot *snapshot,
@@ -386,16 +436,13 @@ int myco__raft_load(struct myco_raft_log *log, struct myco__raft_snapshot *snaps
     if (status == 0) status = load_meta(&loader);
     if (status == 0) status = load_snapshot(&loader, snapshot, state);
     if (status == 0) status = load_segments(&loader);
+    if (loader.corrupt_snapshot_index) status = discard_corrupt_snapshot(&loader, status);
     if (status == 0)
         status = snapshot->index == 0 ? check_first_entry(&loader)
                                       : reconcile_with_snapshot(&loader, snapshot);
-    if (status == 0) status = check_last_entry_term(&loader);
-    /* Rewrite the meta file, to record the current end of the log and to repair a corrupt copy. */
-    if (status == 0 && loader.has_meta) {
-        status = myco__raft_store_vote(log, log->store.saved.term, log->store.saved.vote);
-        if (status != 0)
-            myco_disk_err(err, status, log->disk, log->dir, "write the Raft term and vote");
-    }
+    if (status == 0) status = check_or_replace_term(&loader);
+    if (status == 0 && (!log->is_recovering || loader.has_lost_term))
+        status = rewrite_meta(&loader);
     log->store.next_index = myco__raft_cache_last(&log->cache) + 1;
     myco_free(loader.segments.items);
     myco_free(loader.snapshots.items);

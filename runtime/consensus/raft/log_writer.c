@@ -137,6 +137,7 @@ static void on_write_retry_timer(void *data)
 void myco__raft_log_writer_init(struct myco_raft_log *log)
 {
     myco_timer_init(&log->store.retry_timer, log->env, on_write_retry_timer, log);
+    myco_timer_init(&log->store.progress_timer, log->env, myco__raft_record_progress, log);
 }
 
 static void on_segment_created(struct myco_raft_log *log, int status, struct myco__raft_io *io)
@@ -234,6 +235,7 @@ static void on_entries_written(struct myco_raft_log *log, int status, struct myc
         return;
     }
     store->offset += io->bytes.size;
+    myco__raft_record_progress(log);
     if (store->write_last >= store->write_first) {
         struct raft_event event = {
             .type = RAFT_PERSISTED_ENTRIES, .persisted_entries = {.index = store->write_last}};

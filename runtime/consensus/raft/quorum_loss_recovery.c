@@ -9,8 +9,6 @@
 
 #include "base/mem.h"
 
-#define RECOVERY_TERM_JUMP 1000 /* Exceeds any term that other servers reach without a quorum. */
-
 static int apply_all_entries(
     struct myco_raft_log *log, struct myco__raft_snapshot *snapshot, struct myco_err *err)
 {
@@ -40,6 +38,7 @@ static void fill_recovery_report(const struct myco_raft_log *log,
     out->last_index = entry ? last_index : snapshot->index;
     out->last_term = entry ? entry->term : snapshot->term;
     out->term = log->store.saved.term;
+    out->has_lost_records = log->has_lost_records;
     out->server_count = log->config.server_count;
     memcpy(out->servers, log->config.servers, log->config.server_count * sizeof *out->servers);
 }
@@ -53,6 +52,7 @@ int myco_raft_log_recover_open(const struct myco_raft_log_options *options,
     struct myco_buf bytes = {0};
     *log_out = NULL;
     log->events = *events;
+    log->is_recovering = true;
     int status = myco__raft_apply_options(log, options, err);
     if (status == 0) status = myco__raft_load(log, &snapshot, &bytes, err);
     if (status == 0) status = apply_all_entries(log, &snapshot, err);
@@ -69,13 +69,15 @@ int myco_raft_log_recover_open(const struct myco_raft_log_options *options,
 int myco_raft_log_recover(
     struct myco_raft_log *log, const struct myco_raft_log_recovery *recovery, struct myco_err *err)
 {
-    uint64_t index = recovery->last_index + 1, term = recovery->term + RECOVERY_TERM_JUMP;
+    uint64_t index = recovery->last_index + 1, term = recovery->term + MYCO__RAFT_TERM_JUMP;
     struct myco__raft_config config = {
         .index = index, .server_count = 1, .servers = {{log->self, MYCO_ROLE_VOTER}}};
     struct myco_buf file = {0};
     char path[MYCO__RAFT_PATH_MAX];
     myco__raft_snapshot_encode_state(log, index, term, &config, &file);
     int status = file.failed ? MYCO_ENOMEM : 0;
+    if (status == 0 && log->store.segment != NULL)
+        status = log->disk->ops->truncate(log->store.segment, log->store.offset);
     if (status == 0) status = myco__raft_store_vote(log, term, 0);
     myco__raft_snapshot_path(log, index, path);
     if (status == 0)

@@ -11,6 +11,7 @@
 
 #include "base/internal_limits.h"
 #include "base/mem.h"
+#include "consensus/raft/snapshot_request.h"
 #include "env/transport.h"
 
 #define MESSAGE_OVERHEAD_MAX    64 /* Bytes that a message adds to the snapshot file it carries. */
@@ -85,6 +86,11 @@ bool myco__raft_is_snapshot_damaged(const struct myco_raft_log *log)
     return log->snapshot.index > 0 && log->snapshot.index == log->snapshot.damaged_index;
 }
 
+void myco_raft_log_request_snapshot(struct myco_raft_log *log, uint64_t index)
+{
+    log->snapshot.requested_index = index;
+}
+
 static bool is_snapshot_due(const struct myco_raft_log *log)
 {
     if (log->failed != 0 || log->snapshot.in_progress || log->install.active ||
@@ -99,6 +105,7 @@ static bool is_snapshot_due(const struct myco_raft_log *log)
     if (log->applied > log->raft.last_stored) return false;
     if (myco__raft_is_snapshot_damaged(log)) return true;
     if (log->applied == log->snapshot.index) return false;
+    if (log->snapshot.requested_index > log->snapshot.index) return true;
     return MYCO_LIMIT_REACHED(RAFT_ENTRIES_PER_SNAPSHOT,
                log->applied - log->snapshot.index >= log->snapshot_threshold) ||
            myco__raft_cache_bytes_after(&log->cache, log->snapshot.index) >

@@ -109,6 +109,7 @@ void myco__raft_stop_timers(struct myco_raft_log *log)
     myco_timer_stop(&log->dead_leader.timer);
     myco_timer_stop(&log->notice.timer);
     myco_timer_stop(&log->store.retry_timer);
+    myco_timer_stop(&log->store.progress_timer);
 }
 
 void myco__raft_fail(struct myco_raft_log *log, int status, const char *format, ...)

@@ -160,12 +160,11 @@ static int read_tail_marker_file(struct myco_raft_log *log, struct myco_err *err
     tail_marker_path(log, path);
     int status = myco__raft_read_file(log, path, 0, &file, &bytes, err);
     if (file != NULL) log->disk->ops->close(file);
-    if (status == 0 && myco__raft_snapshot_read(myco_buf_as_slice(&bytes), &marker) != 0)
-        status = myco_err(err, MYCO_ECORRUPT,
-            "corrupted file %s at offset 0: the file has a wrong checksum", path);
+    /* A corrupt file still proves the membership, and a neighbour sends the configuration. */
+    if (status == 0 && myco__raft_snapshot_read(myco_buf_as_slice(&bytes), &marker) == 0)
+        log->tail.config = marker.config;
     myco_buf_free(&bytes);
     log->tail.has_tail_file = status == 0;
-    if (status == 0) log->tail.config = marker.config;
     if (status != MYCO_ENOTFOUND) return status;
     if (err != NULL) *err = (struct myco_err){0};
     return 0;

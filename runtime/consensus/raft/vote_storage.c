@@ -6,6 +6,8 @@
 
 #include "base/fault_injection.h"
 
+#define PROGRESS_INTERVAL_MS 50 /* The shortest time between two writes of the log's progress. */
+
 static struct myco__raft_meta next_vote_metadata(
     const struct myco_raft_log *log, uint64_t term, uint64_t vote)
 {
@@ -50,6 +52,40 @@ int myco__raft_store_vote(struct myco_raft_log *log, uint64_t term, uint64_t vot
     return status;
 }
 
+static void on_progress_written(struct myco_raft_log *log, int status, struct myco__raft_io *io)
+{
+    (void)io;
+    log->store.is_writing_progress = false;
+    /* The file may now reject writes. Its other copy is intact, and the next append tries again. */
+    if (status != 0) myco__raft_close_file(log, &log->store.meta);
+    myco__raft_record_progress(log);
+}
+
+/* Overwrites only the first copy, and changes only its end of the log. Whether that write is lost or
+ * torn, the term and vote remain. */
+void myco__raft_record_progress(void *data)
+{
+    struct myco_raft_log *log = data;
+    struct myco__raft_disk_state *store = &log->store;
+    struct myco__raft_meta meta = next_vote_metadata(log, store->saved.term, store->saved.vote);
+    meta.sequence = store->saved.sequence;
+    if (meta.segment == store->saved.segment && meta.synced_size == store->saved.synced_size)
+        return;
+    if (log->failed != 0 || log->vote.is_writing || store->is_writing_progress ||
+        myco_timer_active(&store->progress_timer) || open_meta_if_closed(log) != 0)
+        return;
+    struct myco__raft_io *io = myco__raft_io_new(log, on_progress_written);
+    store->saved = meta;
+    store->is_writing_progress = true;
+    myco_timer_start(&store->progress_timer, PROGRESS_INTERVAL_MS, 0);
+    myco__raft_meta_write(&io->bytes, &meta);
+    if (io->bytes.failed)
+        myco__raft_io_done(MYCO_ENOMEM, io);
+    else
+        log->disk->ops->write(store->meta, 0, myco_bytes(io->bytes.data, MYCO__RAFT_META_SLOT_SIZE),
+            false, myco__raft_io_done, io);
+}
+
 bool myco_raft_log_is_term_durable(const struct myco_raft_log *log)
 {
     return !log->vote.is_writing || log->store.saved.term == raft_current_term(&log->raft);
@@ -76,6 +112,7 @@ static void on_vote_written(struct myco_raft_log *log, int status, struct myco__
     log->vote.is_writing = false;
     myco__raft_start_vote_write(log);
     if (log->vote.is_writing) return;
+    myco__raft_record_progress(log);
     send_held_messages(log);
     uint64_t now_ms = myco__raft_now_ms(log);
     if (now_ms > log->now_ms) log->now_ms = now_ms;

@@ -134,7 +134,8 @@ static void report_failure(struct myco_core *core, int status, const char *messa
 {
     if (status == MYCO_EWRONGCLUSTER)
         report_problem(core, "the object store belongs to a cluster with another name",
-            "Delete this node's data directory. Then start the node with the other cluster's name "
+            "Move this node's data directory away. Then start the node with the other cluster's "
+            "name "
             "as --cluster, or with a different --store");
     else if (status == MYCO_ECORRUPT)
         report_problem(core, message,

@@ -175,7 +175,7 @@ void core_update_readiness(struct myco_core *core)
         !core->options.store_lease_ms)
         core_fail_node_permanently(core, MYCO_EBUSY,
             "cannot form a new cluster: another cluster has taken the object store meanwhile. "
-            "Delete this node's data directory, then start it with --join or another --store");
+            "Move this node's data directory away, then start it with --join or another --store");
     if (core_check_formed(core, NULL)) update_unformed_message(core);
     if (core->ready || core->failed) return;
     find_unready_reason(core, reason, sizeof reason);

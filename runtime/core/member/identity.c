@@ -4,28 +4,44 @@
 
 #include "base/err.h"
 #include "base/hash.h"
+#include "consensus/raft/log.h"
 #include "core/member/member.h"
 #include "env/disk.h"
 
 #define IDENTITY_MAGIC 0x314f43594d444e49ull /* "INDMYCO1" */
 
-int myco_identity_read(struct myco_disk *disk, struct myco_identity *identity, struct myco_err *err)
+/* A start that fails before it opens the Raft log raises only the generation. */
+#define FAILED_STARTS_MAX 1000
+
+static int read_file(struct myco_disk *disk, struct myco_identity *identity, struct myco_err *err)
 {
     uint8_t bytes[36];
     size_t read_size;
     int rc = myco_disk_read_start(disk, "node", bytes, sizeof bytes, &read_size, err);
-    if (rc) return rc == MYCO_ENOTFOUND ? 0 : rc;
+    if (rc) return rc;
     struct myco_reader in = myco_reader(bytes, read_size);
     uint64_t magic = myco_read_u64(&in);
     identity->id = myco_read_u64(&in);
     identity->generation = myco_read_u64(&in);
     identity->cluster_name_hash = myco_read_u64(&in);
     uint32_t crc = myco_read_u32(&in);
-    if (magic != IDENTITY_MAGIC || in.failed || crc != myco_crc32c(0, bytes, 32))
-        return myco_err(err, MYCO_ECORRUPT,
-            "the file 'node' in the data directory is corrupted: move the directory away to join "
-            "as a new node");
-    return 0;
+    bool is_intact = magic == IDENTITY_MAGIC && !in.failed && crc == myco_crc32c(0, bytes, 32);
+    return is_intact ? 0 : MYCO_ECORRUPT;
+}
+
+/* If the file is lost, the Raft log still knows the ID, but not the cluster's name. */
+int myco_identity_read(struct myco_disk *disk, struct myco_identity *identity, struct myco_err *err)
+{
+    int file_rc = read_file(disk, identity, err);
+    if (file_rc != MYCO_ENOTFOUND && file_rc != MYCO_ECORRUPT) return file_rc;
+    *identity = (struct myco_identity){0};
+    int rc = myco_raft_log_read_owner(disk, "consensus", &identity->id, &identity->generation, err);
+    if (rc == 0) identity->generation += FAILED_STARTS_MAX;
+    if (rc != MYCO_ENOTFOUND && rc != MYCO_ECORRUPT) return rc;
+    if (rc == MYCO_ENOTFOUND && file_rc == MYCO_ENOTFOUND) return 0;
+    return myco_err(err, MYCO_ECORRUPT,
+        "the file 'node' in the data directory is corrupted, and so is its substitute "
+        "'consensus/meta': move the directory away to join as a new node");
 }
 
 struct myco_identity myco_identity_of_new_client(struct myco_env *env, const char *cluster)
@@ -41,9 +57,15 @@ int myco_identity_load(struct myco_disk *disk, struct myco_env *env, const char 
 {
     memset(identity, 0, sizeof *identity);
     uint64_t hash = myco_hash_str(cluster);
-    int rc = myco_identity_read(disk, identity, err);
+    /* Everything that this run writes depends on the files that it finds. */
+    int rc = disk->ops->sync_names ? disk->ops->sync_names(disk) : 0;
+    if (rc) return myco_disk_err(err, rc, disk, "", "sync the data directory");
+    rc = myco_identity_read(disk, identity, err);
     if (rc) return rc;
-    if (identity->id && identity->cluster_name_hash != hash)
+    if (identity->id && !identity->cluster_name_hash)
+        MYCO_WARN(env->log, "hypha",
+            "the file 'node' is missing or corrupted, and is rebuilt from the consensus log", NULL);
+    else if (identity->id && identity->cluster_name_hash != hash)
         return myco_err(err, MYCO_EWRONGCLUSTER,
             "the data directory belongs to a cluster other than '%s'", cluster);
     while (!identity->id) identity->id = myco_random_u64(env);

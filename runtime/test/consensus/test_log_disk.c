@@ -29,6 +29,7 @@ static struct server *stopped(struct world *world, unsigned commands)
     world_init(world, 1, 5);
     world_bootstrap(world, 1);
     ok(world_commit(world, commands), "one voter, %u commands", commands);
+    world_run(world, 200); /* The log records its progress. */
     world_crash(world, 0);
     return &world->servers[0];
 }
@@ -39,40 +40,55 @@ static int reopen(struct world *world, struct myco_err *err)
     return world_start(world, 0, err);
 }
 
+/* Crashes the only voter in the middle of a write of several sectors, and returns its offset. */
+static size_t crash_during_append(struct world *world)
+{
+    char command[2000];
+    world_init(world, 1, 5);
+    world_bootstrap(world, 1);
+    if (!world_commit(world, 20)) bail_out("cannot commit");
+    world_run(world, 200);
+    struct server *server = &world->servers[0];
+    struct blob *segment = world_last_segment(server), *meta = world_blob(server, "consensus/meta");
+    uint8_t old_meta[1024];
+    size_t offset = segment->bytes.size;
+    memcpy(old_meta, meta->bytes.data, sizeof old_meta);
+    memset(command, 'x', sizeof command - 1);
+    command[sizeof command - 1] = 0;
+    for (int i = 0; i < 2; i++)
+        if (world_submit(world, command)) bail_out("cannot submit");
+    world_run(world, 200);
+    world_crash(world, 0);
+    memcpy(meta->bytes.data, old_meta, sizeof old_meta);
+    memset(world->committed, 0, world->committed_capacity * sizeof *world->committed);
+    world->committed_max = 0;
+    return offset;
+}
+
 static void torn_tails(void)
 {
-    struct world world;
-    struct myco_err err;
-    struct server *server = stopped(&world, 20);
-    struct blob *segment = world_last_segment(server);
-    size_t size = segment->bytes.size;
-    /* as if the last write had got only so far; its watermark is behind it, in no other record */
-    for (size_t cut = 1; cut < 40; cut += 7) {
-        uint8_t last[64];
-        memcpy(last, segment->bytes.data + size - 50, 50);
-        segment->bytes.size = size - cut;
-        is_int(reopen(&world, &err), 0, "%zu bytes short: it is cut", cut);
-        ok(segment->bytes.size < size - cut, "… to the last whole record");
-        world_run(&world, 400);
-        world_crash(&world, 0);
-        /* and back */
-        segment->bytes.size = size - 50;
-        myco_buf_bytes(&segment->bytes, last, 50);
-        struct blob *meta = world_blob(server, "consensus/meta");
-        ok(meta != NULL, "there is a meta file");
+    enum { CUT, ZEROS, GARBAGE, KIND_COUNT };
+    unsigned failures = 0, tears = 0;
+    for (size_t sector = 0; sector < 8; sector++) {
+        for (int kind = 0; kind < KIND_COUNT; kind++, tears++) {
+            struct world world;
+            struct myco_err err;
+            size_t offset = crash_during_append(&world);
+            struct myco_buf *bytes = &world_last_segment(&world.servers[0])->bytes;
+            size_t start = (offset / 512 + sector) * 512, end = start + 512;
+            if (start < offset) start = offset;
+            if (end > bytes->size) end = bytes->size;
+            if (kind == CUT)
+                bytes->size = start;
+            else
+                memset(bytes->data + start, kind == ZEROS ? 0 : 0xa5, end - start);
+            bool is_intact = reopen(&world, &err) == 0 && world_commit(&world, 5) &&
+                             world.servers[0].commands >= 25 && !world.violation[0];
+            failures += !is_intact;
+            world_free(&world);
+        }
     }
-    is_str(world.violation, "", "no rule was broken");
-    world_free(&world);
-
-    server = stopped(&world, 20);
-    segment = world_last_segment(server);
-    static const uint8_t zeros[300];
-    myco_buf_bytes(&segment->bytes, zeros, sizeof zeros);
-    is_int(reopen(&world, &err), 0, "a file that ends in zeros: they are cut");
-    world_run(&world, 400);
-    is_int(server->commands, 20, "… and everything is there");
-    ok(world_commit(&world, 5), "… and it goes on");
-    world_free(&world);
+    is_int(failures, 0, "the log opens after each of %u tears of an unsynced append", tears);
 }
 
 static void rot(void)
@@ -114,13 +130,14 @@ static void rotten_meta(void)
     world_crash(&world, 0);
     meta->bytes.data[30] ^= 4;
     meta->bytes.data[512 + 30] ^= 4;
-    is_int(reopen(&world, &err), MYCO_ECORRUPT, "both: refused");
-    ok(strstr(err.message, "consensus/meta") != NULL, "… naming it: %s", err.message);
-    meta->bytes.data[30] ^= 4;
-    meta->bytes.data[512 + 30] ^= 4;
+    is_int(reopen(&world, &err), 0, "the log opens if both copies are corrupt");
+    ok(world_commit(&world, 1) && server->commands == 4 && server->established_term > 1000,
+        "it keeps its entries, in a term in which it cannot have voted");
+    world_crash(&world, 0);
     meta->path[0] = 'x';
-    is_int(reopen(&world, &err), MYCO_ECORRUPT, "a log without its meta file is refused");
-    meta->path[0] = 'c';
+    ok(reopen(&world, &err) == 0 && world_commit(&world, 1) && server->established_term > 2000,
+        "so does a log without its meta file");
+    world_crash(&world, 0);
     server->id = 9;
     is_int(
         reopen(&world, &err), MYCO_EINVAL, "another server's folder is refused: %s", err.message);
@@ -134,15 +151,19 @@ static void lost_tail(void)
     struct world world;
     struct myco_err err;
     struct server *server = stopped(&world, 20);
-    is_int(reopen(&world, &err), 0,
-        "a start as the only voter writes a new term, and how much is synced");
-    world_crash(&world, 0);
     struct blob *segment = world_last_segment(server);
-    segment->bytes.size = 200;
-    is_int(reopen(&world, &err), MYCO_ECORRUPT, "less than that is damage: %s", err.message);
     segment->path[0] = 'x';
-    is_int(reopen(&world, &err), MYCO_ECORRUPT, "… and so is a log that is gone: %s", err.message);
+    is_int(reopen(&world, &err), MYCO_ECORRUPT, "a missing segment is noticed: %s", err.message);
     segment->path[0] = 'c';
+    size_t size = segment->bytes.size;
+    unsigned noticed = 0;
+    for (segment->bytes.size = 48; segment->bytes.size < size; segment->bytes.size++)
+        noticed += reopen(&world, &err) == MYCO_ECORRUPT;
+    is_int(noticed, size - 48, "every truncation of synced records is noticed: %s", err.message);
+    segment->bytes.size = size - 1;
+    is_int(world_recover(&world, 0, &err), 0, "a recovery accepts the loss");
+    is_int(reopen(&world, &err), 0, "the log then opens");
+    is_int(server->commands, 19, "it has all intact entries");
     world_free(&world);
 }
 

@@ -12,6 +12,7 @@
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "base/parse_units.h"
 #include "consensus/state/state.h"
 #include "platform/file.h"
@@ -65,14 +66,15 @@ static bool parse_timestamp(const char *text, uint64_t *ms)
     return true;
 }
 
-/* Reads a time, or an age relative to now_ms. NULL means the latest time. */
+/* Reads a time, or an age relative to now_ms. NULL and an age of 0 select the newest restore point,
+ * whatever any clock says. */
 static int parse_time(const char *text, uint64_t now_ms, uint64_t *ms, struct myco_err *err)
 {
     uint64_t age_ms;
     *ms = UINT64_MAX;
     if (!text || parse_timestamp(text, ms)) return 0;
     if (myco_parse_duration(text, &age_ms, NULL) == 0) {
-        *ms = age_ms < now_ms ? now_ms - age_ms : 0;
+        if (age_ms) *ms = saturating_sub(now_ms, age_ms);
         return 0;
     }
     return myco_err(err, MYCO_EINVAL,

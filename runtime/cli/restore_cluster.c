@@ -11,6 +11,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "cli/backup_internal.h"
 
 #define RECENT_WRITE_MS    30000 /* A write this recent means that a cluster uses the store. */
@@ -36,7 +37,7 @@ static int check_target_store(
         rc = myco_err(err, MYCO_EBUSY,
             "a cluster wrote to the store %llu s ago: stop it, or pass --force to block its "
             "further writes",
-            (unsigned long long)(backup_wall_ms(backup) - newest_ms) / 1000);
+            (unsigned long long)saturating_sub(backup_wall_ms(backup), newest_ms) / 1000);
     myco_free(manifests);
     return rc;
 }

@@ -47,7 +47,7 @@ local HELP_TOPICS <const> = {
   { "Streams and jobs", "streams stream consumers lag fetch replay dlq jobs" },
   { "Elections and locks", "leaders campaign transfer lock locks lease" },
   { "Cluster", "top doctor nodes members voters status events log metrics topology discovery features config "
-    .. "tasks drain remove scrub" },
+    .. "tasks drain remove scrub clock" },
   { "Policies", "policy" },
   { "Access control", "user role audit revoke keys" },
   { "Backup", "backup restore" },

@@ -24,6 +24,21 @@ function M.node.clock_skew(report, node, facts)
     "synchronize the clocks, for example with chrony: TTLs, cron and object store signatures depend on them")
 end
 
+function M.node.clock_ignored(report, node)
+  local ahead_ms = node.checkup and node.checkup.status.wall_clock_ahead_ms or 0
+  if ahead_ms == 0 then return end
+  report("warning", ("the node's clock is %s %s the cluster's time, and is ignored"):format(
+    text.show_duration(math.abs(ahead_ms)), ahead_ms > 0 and "ahead of" or "behind"),
+    "correct the wrong clocks: the cluster follows what most voters have shown for 30 seconds")
+end
+
+function M.node.time_ahead(report, node)
+  local ahead_ms = node.checkup and node.checkup.status.time_ahead_ms or 0
+  if ahead_ms == 0 then return end
+  report("problem", ("the cluster's time is %s ahead of the wall clocks, so absolute deadlines pass early")
+    :format(text.show_duration(ahead_ms)), "once all wall clocks are right, run on this node: pulse clock reset")
+end
+
 function M.node.event_loop_lag(report, node)
   if not node.checkup or not node.checkup.status.slow then return end
   report("problem", ("the node's event loop lags by %d ms (p99), so it leaves leader roles to any other node")

@@ -23,7 +23,7 @@ component(object_store # Who owns the object store, and how far each shard is ba
 
 # ── Requests ──
 component(serve # The primary admits and executes a request
-  INTERFACE atomic_update.h batch_codec.h conditions.h direct_read_gate.h direct_reads.h direct_writes.h
+  INTERFACE atomic_update.h batch_codec.h clock_reset.h conditions.h direct_read_gate.h direct_reads.h direct_writes.h
             expiry_barrier.h hot_keys.h latency_histogram.h load_leases_and_invalidation.h lock_floor.h maintenance.h
             memory_pressure.h name_binding.h post_commit_events.h producer_marks.h replica_reads.h request.h scan.h
             serve.h shard_positions.h table_scan.h trace.h value_compression.h write_behind_backlog.h write_receipts.h)

@@ -122,7 +122,7 @@ static void fill_manifest_header(const struct myco_chain *chain, struct myco_man
     manifest->is_seal = false;
     manifest->epoch = chain->epoch;
     manifest->sequence = chain->next_sequence;
-    manifest->written_at_ms = chain->store->env->ops->wall_ms(chain->store->env);
+    manifest->written_at_ms = myco_trusted_wall_ms(chain->store->env);
     myco_free(manifest->previous_key);
     manifest->previous_key = myco_strdup(chain->last_key);
 }

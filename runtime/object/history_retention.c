@@ -16,6 +16,7 @@
 #define DELETE_FAILURES_MAX         8 /* A cleanup stops after this many refused deletes. */
 #define CONCURRENT_DELETES_MAX      8
 #define WINDOW_MIN_MS               (60 * 1000)
+#define STORE_CLOCK_STEADY_MS       (60 * 1000)
 #define FORCED_THINNING_INTERVAL_MS (10 * 60 * 1000)
 
 struct manifest_group {
@@ -293,11 +294,25 @@ static void limit_pending_object_deletions(struct myco_chain *chain)
     myco__chain_reindex_dropped_objects(chain);
 }
 
+/* Returns the date of the newest manifest. A directory dates its files by a wall clock that may have
+ * jumped, so a date ahead of the trusted time counts only as far as an older manifest confirms it. */
+static uint64_t store_time_ms(const struct prune_sweep *sweep)
+{
+    const struct listed_manifest *older = &sweep->manifests[sweep->manifest_count - 1];
+    uint64_t newest_ms = older->modified_ms,
+             limit_ms = myco_trusted_wall_ms(sweep->chain->store->env);
+    while (older > sweep->manifests && older->modified_ms + STORE_CLOCK_STEADY_MS > newest_ms)
+        older--;
+    if (older->modified_ms + STORE_CLOCK_STEADY_MS <= newest_ms)
+        limit_ms = max_u64(limit_ms, older->modified_ms);
+    return min_u64(newest_ms, limit_ms + STORE_CLOCK_STEADY_MS);
+}
+
 static void plan_deletions(struct prune_sweep *sweep, const struct myco_sweep_options *options)
 {
     struct myco_catalog *catalog = &sweep->chain->catalog;
     const struct listed_manifest *newest = &sweep->manifests[sweep->manifest_count - 1];
-    sweep->now_ms = newest->modified_ms;
+    sweep->now_ms = store_time_ms(sweep);
     expire_retentions(sweep, options);
     read_retentions(sweep);
     find_manifest_groups(sweep);

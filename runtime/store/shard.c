@@ -532,10 +532,15 @@ static bool is_time_frozen(const struct myco_shard *shard)
 uint64_t myco_shard_log_time_ms(const struct myco_shard *shard)
 {
     if (is_time_frozen(shard) && shard->frozen_ms >= shard->log.time_ms) return shard->frozen_ms;
-    uint64_t wall_ms = shard->env->ops->wall_ms(shard->env);
+    uint64_t wall_ms = myco_trusted_wall_ms(shard->env) + shard->clock_lead_ms;
     uint64_t monotonic_ms =
         shard->clock_offset_ms + myco_shard_slow_clock_ms(myco_now_ms(shard->env));
     return wall_ms > monotonic_ms ? wall_ms : monotonic_ms;
+}
+
+uint64_t myco_shard_clock_lead_ms(const struct myco_shard *shard)
+{
+    return shard->clock_lead_ms;
 }
 
 uint64_t myco_shard_clock_offset_ms(const struct myco_shard *shard)

@@ -19,6 +19,7 @@
 #include "store/shard_cursor.h"
 #include "store/shard_inherited_fences.h"
 #include "store/shard_lock_floor.h"
+#include "store/shard_time.h"
 
 void myco__fences_free(struct myco__fences *fences)
 {
@@ -147,12 +148,12 @@ static int check_fence_name_limit(const struct myco_shard *shard, struct myco_sl
 {
     const struct myco__fences *fences = &shard->fences;
     bool has_floor = myco_shard_lock_floor(shard) != 0;
-    if (is_lock_floor(name) || myco_is_inherited_count(name)) return 0;
+    if (is_lock_floor(name) || myco_is_inherited_count(name) || myco_is_clock_lead(name)) return 0;
     if (has_floor && myco_is_lock_fence(name))
         return myco_shard_lock_count(shard) < MYCO_FENCES_MAX ? 0 : MYCO_EFULL;
     uint32_t cursor_count = count_names_with_prefix(fences, myco_str(MYCO_CURSOR_PREFIX));
     if (myco_is_cursor(name)) return cursor_count < MYCO_CURSORS_MAX ? 0 : MYCO_ETOOBIG;
-    uint32_t count = fences->count - cursor_count;
+    uint32_t count = fences->count - cursor_count - (shard->clock_lead_ms != 0);
     if (has_floor) count -= count_names_with_prefix(fences, myco_str(MYCO_LOCK_FENCE_PREFIX));
     uint64_t inherited_count =
         myco_shard_latest_fence_epoch(shard, myco_str(MYCO_INHERITED_COUNT_NAME));
@@ -217,6 +218,8 @@ int myco__fence_apply(struct myco_shard *shard, struct myco__record *record)
         memmove(fence, fence + 1, (size_t)(end - fence) * sizeof *fence);
     } else if (is_lock_floor(record->write.fence_name)) {
         delete_lock_fences_up_to(&shard->fences, fence->epoch);
+    } else if (myco_is_clock_lead(record->write.fence_name)) {
+        shard->clock_lead_ms = fence->epoch;
     }
     return 0;
 }

@@ -301,6 +301,7 @@ struct myco_shard {
     unsigned clock_freeze_count;
     uint64_t frozen_epoch, frozen_offset; /* The clock is frozen until this record is applied. */
     uint64_t clock_offset_ms; /* Plus myco_shard_slow_clock_ms(): a lower bound of log time. */
+    uint64_t clock_lead_ms;   /* The committed epoch of MYCO_CLOCK_LEAD_NAME. */
     struct myco__apply_progress apply_progress;
     struct myco__fences fences;
     struct myco_replica_set set;

@@ -32,6 +32,7 @@
 #include "base/mem.h"
 #include "platform/bytes.h"
 #include "store/hash_expiry.h"
+#include "store/shard_time.h"
 #include "store/table_internal.h"
 #include "store/table_lookup.h"
 
@@ -455,6 +456,7 @@ void myco__staged_load_install(struct myco_shard *shard)
     myco__fences_free(&shard->fences);
     shard->fences = staging->fences;
     staging->fences = (struct myco__fences){0};
+    shard->clock_lead_ms = myco_shard_fence_epoch(shard, myco_str(MYCO_CLOCK_LEAD_NAME));
     if (shard->log.time_ms < time_ms) shard->log.time_ms = time_ms;
     myco__shard_update_clock(shard);
     myco__staged_load_free(staging);

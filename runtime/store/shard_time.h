@@ -2,6 +2,7 @@
  * expires in the middle. */
 #pragma once
 
+#include "store/key_range.h"
 #include "store/shard.h"
 
 /* Returns the shard's time, and freezes it until the matching myco_shard_unfreeze_clock(). Calls
@@ -21,6 +22,15 @@ uint64_t myco_shard_applied_time_ms(const struct myco_shard *shard);
  * token. Subtract that from a time to get a date. It needs the feature `agreed_clock`. */
 #define MYCO_CLOCK_LEAD_NAME "\001clock"
 uint64_t myco_shard_clock_lead_ms(const struct myco_shard *shard);
+static inline bool myco_is_clock_lead(struct myco_slice fence_name)
+{
+    return myco_key_compare(fence_name, myco_str(MYCO_CLOCK_LEAD_NAME)) == 0;
+}
+/* Returns the shard's time as a date. */
+static inline uint64_t myco_shard_date_ms(const struct myco_shard *shard)
+{
+    return myco_shard_log_time_ms(shard) - myco_shard_clock_lead_ms(shard);
+}
 
 /* Finds the latest value of a key, if it has expired and its deletion is not logged yet. */
 bool myco_shard_find_expired(

@@ -19,6 +19,7 @@ local COMMANDS <const> = {
   ["keys list"] = "hypha:read =keys",
   ["backup list"] = "hypha:read =backup", ["backup verify"] = "hypha:manage =backup",
   ["backup now"] = "hypha:manage =backup", ["scrub"] = "hypha:manage =scrub",
+  ["clock reset"] = "hypha:manage =clock",
   ["restore"] = "admin:manage =store",
   ["backup claim"] = "admin:manage =store", ["backup release"] = "admin:manage =store",
 

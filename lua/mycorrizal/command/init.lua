@@ -99,6 +99,7 @@ local FILES <const> = {
   { "backup", "backup restore" },
   { "backup_now", "backup" },
   { "scrub" },
+  { "clock" },
 }
 
 local function load(files, first_word, definitions)

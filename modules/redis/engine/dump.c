@@ -2,6 +2,7 @@
 #include "redis/engine/dump.h"
 
 #include "platform/bytes.h"
+#include "redis/engine/expiry.h"
 #include "redis/engine/hash_expiry.h"
 #include "redis/engine/stream_storage.h"
 #include "redis/engine/string_value.h"
@@ -83,7 +84,7 @@ static bool write_element(const struct myco__element *element, void *data)
     if (type == MYCO_TYPE_HASH) rdb_write_string(out, element->value);
     if (dump->code == RDB_HASH_TTL_VALKEY) {
         uint64_t expires_ms = myco_hash_field_expiry(dump->entry.container, element->key);
-        myco_buf_u64(out, expires_ms ? expires_ms : UINT64_MAX);
+        myco_buf_u64(out, expires_ms ? expires_ms - redis_clock_lead_ms(dump->run) : UINT64_MAX);
     }
     return ++dump->index < dump->end && out->size < dump->step_end_size && !out->failed;
 }
@@ -243,7 +244,9 @@ static void write_typed_value(
     if (is_first_part) {
         myco_buf_u8(&dump->out, 0);
         if (key) rdb_write_string(&dump->out, *key);
-        if (dump->code == RDB_HASH_TTL) myco_buf_u64(&dump->out, myco_hash_next_expiry(container));
+        if (dump->code == RDB_HASH_TTL)
+            myco_buf_u64(
+                &dump->out, myco_hash_next_expiry(container) - redis_clock_lead_ms(dump->run));
     }
     if (!container) {
         rdb_write_string(&dump->out, dump->entry.value);
@@ -280,7 +283,7 @@ static void write_record(struct redis_call *call, struct dump_state *dump, struc
 {
     if (dump->entry.expires_ms && dump->index == 0) {
         myco_buf_u8(&dump->out, RDB_OP_EXPIRY_MS);
-        myco_buf_u64(&dump->out, dump->entry.expires_ms);
+        myco_buf_u64(&dump->out, dump->entry.expires_ms - redis_clock_lead_ms(dump->run));
     }
     write_typed_value(call, dump, &key);
 }

@@ -7,7 +7,7 @@ bool redis_read_time(const struct redis_call *call, uint32_t argument, unsigned 
     int64_t time_value;
     if (!redis_parse_int(call, argument, &time_value)) return false;
     int64_t ms_per_unit = time_flags & REDIS_SECONDS ? 1000 : 1;
-    int64_t base_ms = time_flags & REDIS_ABSOLUTE ? 0 : (int64_t)call->run->now_ms;
+    int64_t base_ms = (int64_t)redis_time_origin_ms(call->run, time_flags);
     if ((must_be_positive && time_value <= 0) || time_value > (INT64_MAX - base_ms) / ms_per_unit ||
         time_value < INT64_MIN / ms_per_unit) {
         myco_resp_error(
@@ -121,7 +121,7 @@ void redis_do_ttl(struct redis_call *call)
         myco_resp_integer(call->out, exists ? -1 : -2);
         return;
     }
-    uint64_t reply_time = entry.expires_ms - (time_flags & REDIS_ABSOLUTE ? 0 : call->run->now_ms);
+    uint64_t reply_time = entry.expires_ms - redis_time_origin_ms(call->run, time_flags);
     if (time_flags & REDIS_SECONDS) reply_time = (reply_time + 500) / 1000;
     myco_resp_integer(call->out, (int64_t)reply_time);
 }

@@ -22,3 +22,15 @@ static inline bool redis_is_past(const struct redis_run *run, uint64_t expires_m
 {
     return expires_ms && expires_ms <= run->now_ms;
 }
+
+/* Returns how far the shard's clock is ahead of the dates that clients use (store/shard_time.h). */
+static inline uint64_t redis_clock_lead_ms(const struct redis_run *run)
+{
+    return myco_shard_clock_lead_ms(run->shard.shard);
+}
+
+/* Returns the shard's time from which a time with these flags counts. */
+static inline uint64_t redis_time_origin_ms(const struct redis_run *run, unsigned time_flags)
+{
+    return time_flags & REDIS_ABSOLUTE ? redis_clock_lead_ms(run) : run->now_ms;
+}

@@ -302,7 +302,7 @@ static int64_t field_ttl_reply_value(const struct request *request, struct myco_
     if (!redis_hash_find(run, request->hash, field, &value)) return NO_FIELD;
     uint64_t expires_ms = myco_hash_field_expiry(request->hash, field);
     if (!expires_ms) return NO_TTL;
-    if (!(request->time_unit & REDIS_ABSOLUTE)) expires_ms -= run->now_ms;
+    expires_ms -= redis_time_origin_ms(run, request->time_unit);
     return (int64_t)(request->time_unit & REDIS_SECONDS ? (expires_ms + 500) / 1000 : expires_ms);
 }
 

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "redis/engine/containers.h"
+#include "redis/engine/expiry.h"
 #include "redis/engine/work_budget.h"
 
 void redis_do_ping(struct redis_call *call)
@@ -28,7 +29,8 @@ void redis_do_unwatch(struct redis_call *call)
 
 void redis_do_time(struct redis_call *call)
 {
-    uint64_t parts[] = {call->run->now_ms / 1000, call->run->now_ms % 1000 * 1000};
+    uint64_t now_ms = call->run->now_ms - redis_clock_lead_ms(call->run);
+    uint64_t parts[] = {now_ms / 1000, now_ms % 1000 * 1000};
     char text[24];
     myco_resp_array(call->out, 2);
     for (size_t i = 0; i < 2; i++) {

@@ -64,13 +64,15 @@ static bool add_element(struct value_builder *builder, const struct rdb_item *it
         if (isnan(item->score)) return redis_reject(call, BAD_DATA);
         redis_put_score(edits, item->name, item->score);
         break;
-    case MYCO_TYPE_HASH:
-        if (redis_is_past(call->run, item->number)) return true;
-        if (item->number > INT64_MAX) return redis_reject(call, BAD_DATA);
+    case MYCO_TYPE_HASH: {
+        uint64_t lead_ms = item->number ? redis_clock_lead_ms(call->run) : 0;
+        if (item->number > INT64_MAX - lead_ms) return redis_reject(call, BAD_DATA);
+        if (redis_is_past(call->run, item->number + lead_ms)) return true;
         if (item->number && !redis_require_field_ttl_feature(call)) return false;
         myco_edit_put_expiring(
-            edits, &(struct myco__element){item->name, item->value}, item->number);
+            edits, &(struct myco__element){item->name, item->value}, item->number + lead_ms);
         break;
+    }
     case MYCO_TYPE_SET: myco_edit_put(edits, &(struct myco__element){.key = item->name}); break;
     default: return put_string(builder, item->value);
     }

@@ -1,6 +1,7 @@
 /* The commands on stream entries: XADD, XTRIM, XDEL, XSETID, XLEN, XRANGE and XREVRANGE. */
 #include <string.h>
 
+#include "redis/engine/expiry.h"
 #include "redis/engine/keyspace_events_and_publish.h"
 #include "redis/engine/stream_storage.h"
 
@@ -132,7 +133,8 @@ static bool choose_entry_id(const struct stream *stream, struct xadd_options *op
     if (!stream_id_next(&next_id))
         return redis_reject(stream->call,
             "ERR The stream has exhausted the last possible ID, unable to add more items");
-    if (options->id_mode == ID_AUTO) id->ms = stream->call->run->now_ms;
+    if (options->id_mode == ID_AUTO)
+        id->ms = stream->call->run->now_ms - redis_clock_lead_ms(stream->call->run);
     if (stream_id_compare(*id, next_id) >= 0) return true;
     if (options->id_mode == ID_EXPLICIT ||
         (options->id_mode == ID_AUTO_SEQUENCE && id->ms != next_id.ms))

@@ -1,5 +1,6 @@
 /* Lua bindings for cluster administration: policies, members, backups and tracing. */
 #include "bridge/bind/bind.h"
+#include "bridge/script_support.h"
 #include "consensus/state/state.h"
 
 /* Reads the policy version that must be active: 0 means the built-in policy, and nil means any. */
@@ -182,6 +183,13 @@ static int admin_backup(lua_State *L)
     MYCO_LUA_RETURN_ASYNC(L, 4, cb, myco_backup_async, node, flags, timeout_ms);
 }
 
+/* clock_reset(node, callback): yields the number of shards that are still ahead. */
+static int admin_clock_reset(lua_State *L)
+{
+    struct myco *node = myco__check_node(L, 1);
+    MYCO_LUA_RETURN_ASYNC(L, 2, myco__on_version_result, myco__clock_reset_async, node);
+}
+
 /* scrub(node, callback): yields a report. */
 static int admin_scrub(lua_State *L)
 {
@@ -207,5 +215,5 @@ const luaL_Reg myco__admin_functions[] = {{"policy_apply", admin_policy_apply},
     {"remove", admin_remove_member}, {"drain", admin_drain}, {"accept_loss", admin_accept_loss},
     {"store_claim", admin_store_claim}, {"store_release", admin_detach_object_store},
     {"restore_septum", admin_restore_septum}, {"set_lease", admin_set_lease},
-    {"backup", admin_backup}, {"scrub", admin_scrub}, {"trace", admin_trace},
-    {"activate_features", admin_activate_features}, {NULL, NULL}};
+    {"backup", admin_backup}, {"clock_reset", admin_clock_reset}, {"scrub", admin_scrub},
+    {"trace", admin_trace}, {"activate_features", admin_activate_features}, {NULL, NULL}};

@@ -82,7 +82,7 @@ static uint64_t overdue_ms(struct core_backup *backup, struct backup_plan *plan,
     uint64_t age_ms = now_ms - plan->oldest_ms, delay_ms = or_default(plan->every_ms, UINT64_MAX);
     if (plan->is_object_level) return age_ms;
     if (plan->has_cron) {
-        uint64_t written_ms = env->ops->wall_ms(env) - age_ms;
+        uint64_t written_ms = myco_trusted_wall_ms(env) - age_ms;
         uint64_t due_ms = myco_cron_next(&plan->cron, plan->zone, written_ms);
         if (due_ms && due_ms - written_ms < delay_ms) delay_ms = due_ms - written_ms;
     }

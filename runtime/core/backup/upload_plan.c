@@ -108,12 +108,6 @@ static void evaluate_persistence_policy(
     myco_policy_call_free(&call);
 }
 
-static uint64_t wall_ms(const struct core_backup *backup)
-{
-    struct myco_env *env = backup->core->env;
-    return env->ops->wall_ms(env);
-}
-
 /* Returns the next multiple of `every_ms` on the leader's clock, so that all nodes upload together.
  * Skips an imminent one: clock drift can make the last upload's time seem ahead. */
 static uint64_t next_aligned_upload_ms(const struct core_backup *backup, uint64_t every_ms)
@@ -126,7 +120,7 @@ static uint64_t next_aligned_upload_ms(const struct core_backup *backup, uint64_
 void backup_plan_reschedule(struct core_backup *backup, struct backup_plan *plan)
 {
     plan->due_ms = plan->every_ms ? next_aligned_upload_ms(backup, plan->every_ms) : UINT64_MAX;
-    plan->last_upload_ms = wall_ms(backup);
+    plan->last_upload_ms = myco_trusted_wall_ms(backup->core->env);
     plan->next_cron_ms =
         plan->has_cron ? myco_cron_next(&plan->cron, plan->zone, plan->last_upload_ms) : 0;
 }
@@ -134,7 +128,7 @@ void backup_plan_reschedule(struct core_backup *backup, struct backup_plan *plan
 /* Returns whether a cron upload is due. Reschedules it if the wall clock was set back. */
 static bool is_cron_due(struct core_backup *backup, struct backup_plan *plan)
 {
-    uint64_t now_ms = wall_ms(backup);
+    uint64_t now_ms = myco_trusted_wall_ms(backup->core->env);
     if (!plan->has_cron) return false;
     if (now_ms < plan->last_upload_ms) {
         plan->last_upload_ms = now_ms;

@@ -119,7 +119,7 @@ static struct core_shard_position source_position(
 static void open_gate(struct local_shard *shard, struct core_replica *replica, uint64_t until_ns)
 {
     struct myco_table *table = replica ? myco_shard_table(replica->shard) : shard->cache.table;
-    if (!table) return;
+    if (!table || (replica && !core_gate_of(replica))) return;
     /* Only an active replica advances the idle times of its keys. */
     if (replica && record_of(shard)->options.idle_ms) core_activate(replica);
     core_gate_open_for_stale_reads(shard->core, shard->septum->id, shard->index, table,

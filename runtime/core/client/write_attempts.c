@@ -40,7 +40,7 @@ static void follow_features_and_clock(struct myco_core *core)
     STORE_RELAXED(&core->reads->has_receipt_expiry,
         myco_state_feature(core->state, MYCO_FEATURE_RECEIPT_EXPIRY));
     skip_sequences(core->reads, 1);
-    skip_sequences(core->reads, core->env->ops->wall_ms(core->env) * MYCO_SEQUENCES_PER_MS);
+    skip_sequences(core->reads, myco_trusted_wall_ms(core->env) * MYCO_SEQUENCES_PER_MS);
 }
 
 uint64_t core_sequences_take(struct core_reads *reads, uint32_t count)

@@ -9,7 +9,7 @@
 
 uint64_t core_access_now_s(const struct myco_core *core)
 {
-    return core->env->ops->wall_ms(core->env) / 1000;
+    return myco_trusted_wall_ms(core->env) / 1000;
 }
 
 void core_access_put_record(struct myco_core *core, const struct myco_access_record *record,

@@ -32,7 +32,7 @@
     X(myco_shard_applied_offset) X(myco_shard_last_epoch) X(myco_shard_freeze_time)                          \
     X(myco_shard_freeze_until_applied) X(myco_shard_find_latest) X(myco_shard_set_locked)                     \
     X(myco_shard_is_locked) X(myco_shard_last_offset) X(myco_shard_is_serving) X(myco_shard_table)            \
-    X(myco_shard_unfreeze_clock) X(myco_shard_has_pending_write)                                        \
+    X(myco_shard_unfreeze_clock) X(myco_shard_has_pending_write) X(myco_shard_clock_lead_ms)       \
     X(myco_image_begin_items) X(myco_image_current_item) X(myco_image_drop_item)                   \
     X(myco_shard_image_free) X(myco_table_bytes)                                                   \
     X(myco_item_memory) X(myco_table_count) X(myco_table_each) X(myco_table_prefetch)                 \

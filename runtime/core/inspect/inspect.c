@@ -12,6 +12,7 @@
 #include "core/inspect/inspect.h"
 #include "core/inspect/status.h"
 #include "core/lifecycle/lifecycle.h"
+#include "core/member/adaptive_latency.h"
 #include "core/member/gossip_key_rotation.h"
 #include "core/member/loop_lag_and_slow_node.h"
 #include "core/member/member.h"
@@ -450,7 +451,7 @@ static void pack_status(struct myco_core *core, msgpack_packer *pack)
     uint64_t leader = myco_commands_leader(core->commands);
     char not_ready_reason[400];
     core_not_ready_reason(core, not_ready_reason, sizeof not_ready_reason);
-    msgpack_pack_map(pack, 22);
+    msgpack_pack_map(pack, 24);
     myco_pack_key_str(pack, "name", core->name);
     myco_pack_key_str(pack, "cluster", core->cluster);
     myco_pack_key_id(pack, "id", core->identity.id);
@@ -474,6 +475,9 @@ static void pack_status(struct myco_core *core, msgpack_packer *pack)
     myco_pack_key_u64(pack, "lag_max_ms", core_loop_lag(core)->max_ms);
     myco_pack_key_bool(pack, "slow", core_loop_lag(core)->is_slow);
     myco_pack_key_bool(pack, "store", core_backup_store(core) != NULL);
+    myco_pack_key_u64(pack, "time_ahead_ms", core_shards_ahead_ms(core));
+    myco_pack_str(pack, "wall_clock_ahead_ms");
+    msgpack_pack_int64(pack, core_wall_clock_error_ms(core));
 }
 
 static void pack_metrics(struct myco_core *core, msgpack_packer *pack)

@@ -4,8 +4,10 @@
 #include "consensus/leader/command_submission.h"
 #include "core/election/election.h"
 #include "core/lifecycle/lifecycle_internal.h"
+#include "core/member/adaptive_latency.h"
 #include "core/object_store/same_store_proof.h"
 #include "core/replication/replication.h"
+#include "core/shards/replicas.h"
 
 #define REPEAT_JOIN_AFTER_MS 3000
 
@@ -44,10 +46,22 @@ void core_system_campaigns_tick(struct myco_core *core)
     campaign_in_system_elections(core);
 }
 
+/* Stops the node if it has data of a septum that an up-to-date Raft state has never heard of. The next
+ * new septum would get that ID, and the data with it. */
+static bool check_septum_ids(struct myco_core *core)
+{
+    MYCO_MAP_EACH (const struct core_replica, replica, &core->replicas)
+        if (replica->septum >= core->state->next_septum_id)
+            core_fail_node_permanently(core, MYCO_ECORRUPT,
+                "the consensus log has lost entries: the journal has data of a septum that it does "
+                "not know. Keep the data directory, and restore its newest `consensus` files");
+    return !core->failed;
+}
+
 static void on_joined(const struct myco_result *result, void *data)
 {
     struct myco_core *core = data;
-    if (!handle_join_result(core, result) || core->failed) return;
+    if (!handle_join_result(core, result) || !check_septum_ids(core)) return;
     core->joined = true;
     myco_timer_stop(&core->lifecycle->join_timer);
     if (core->events.on_joined) core->events.on_joined(core->events.data);
@@ -92,7 +106,10 @@ void core_join_try(void *data)
         if (core_client_node_may_join(core)) submit_join(core, on_joined);
         return;
     }
-    if (core_store_allows_join(core) && !must_await_read_leases(core)) submit_join(core, on_joined);
+    if (core->state->cluster && myco_raft_log_is_leader(core->log) && !check_septum_ids(core))
+        return;
+    if (core_store_allows_join(core) && core_clock_compare(core) && !must_await_read_leases(core))
+        submit_join(core, on_joined);
 }
 
 void core_join_start(struct myco_core *core)

@@ -8,7 +8,8 @@
  * round-trip times include it.
  *
  *     u8 PING or PONG, u64 time of the ping, u32 the sender's rtt_ms, u32 its fsync_ms, u8 flags,
- *     u32 its pause_ms, which older versions omit and ignore */
+ *     u32 its pause_ms, which older versions omit and ignore,
+ *     with the feature `agreed_clock`: u64 its steady time, u64 its agreed time or 0 */
 #include "core/member/adaptive_latency.h"
 
 #include "consensus/leader/command_submission.h"
@@ -153,25 +154,36 @@ static void send_ping_or_pong(struct myco_core *core, uint64_t to, uint8_t kind,
     myco_buf_u8(&out,
         (disk->is_stalled ? FLAG_STALLED : 0) | (core_needs_lease(core) ? FLAG_NEEDS_LEASE : 0));
     myco_buf_u32(&out, core->member->lag.pause_ms);
+    if (core_peer_supports(core, to, MYCO_FEATURE_AGREED_CLOCK)) {
+        struct core_clock_sample own = core_clock_own_sample(core);
+        uint64_t now_ms = myco_elapsed_ms(core->env);
+        myco_buf_u64(&out, now_ms + own.steady_offset_ms);
+        myco_buf_u64(&out, own.agreed_offset_ms ? now_ms + own.agreed_offset_ms : 0);
+    }
     core_send(core, to, MYCO_MESSAGE_LATENCY, &out);
 }
 
 /* Only one ping is in flight per peer, so that a pause of the peer spoils only one sample. */
-static void ping_peer(struct myco_core *core, uint64_t id)
+void core_latency_ping(struct myco_core *core, uint64_t id)
 {
     if (!core_peer_supports(core, id, MYCO_FEATURE_TIMING)) return;
     struct core_peer_latency *peer = get_or_add_peer_latency(core, id);
     uint64_t now_ns = myco_now_ns(core->env);
     if (peer->ping_sent_ns && now_ns < peer->ping_sent_ns + PING_TIMEOUT_NS) return;
     peer->ping_sent_ns = now_ns;
+    peer->ping_sent_elapsed_ms = myco_elapsed_ms(core->env);
     send_ping_or_pong(core, id, PING, now_ns);
 }
 
-/* Reports this node's state to all peers, in an unsolicited PONG. */
+/* A report is an unsolicited PONG. */
+void core_latency_report_to(struct myco_core *core, uint64_t id)
+{
+    if (core_peer_supports(core, id, MYCO_FEATURE_TIMING)) send_ping_or_pong(core, id, PONG, 0);
+}
+
 static void report_to_all_peers(struct myco_core *core)
 {
-    MYCO_MAP_EACH_KEY (id, &core->peers)
-        if (core_peer_supports(core, id, MYCO_FEATURE_TIMING)) send_ping_or_pong(core, id, PONG, 0);
+    MYCO_MAP_EACH_KEY (id, &core->peers) core_latency_report_to(core, id);
 }
 
 /* Reports a change in how long this node stalls. With many peers, only the leader hears at once. */
@@ -188,8 +200,25 @@ static void report_event_loop_pauses_if_changed(struct myco_core *core)
     latency->reported_needs_lease = needs_lease;
     if (core->peers.count <= LATENCY_BROADCAST_PEERS_MAX)
         report_to_all_peers(core);
-    else if (core_peer_supports(core, leader, MYCO_FEATURE_TIMING))
-        send_ping_or_pong(core, leader, PONG, 0);
+    else
+        core_latency_report_to(core, leader);
+}
+
+/* Only a prompt response to a ping tells when the peer read its clocks. Returns whether any other
+ * message differs from what is known, so that a ping is needed. */
+static bool read_clocks(struct myco_core *core, struct core_peer_latency *peer, bool is_response,
+    struct myco_reader *in)
+{
+    uint64_t steady_ms = myco_read_u64(in), agreed_ms = myco_read_u64(in);
+    uint64_t now_ms = myco_elapsed_ms(core->env), rtt_ms = now_ms - peer->ping_sent_elapsed_ms;
+    if (in->failed) return false;
+    bool is_prompt = is_response && rtt_ms <= MYCO_CLOCK_STEP_MAX_MS;
+    uint64_t read_at_ms = is_prompt ? now_ms - rtt_ms / 2 : now_ms;
+    struct core_clock_sample sample = {
+        steady_ms - read_at_ms, agreed_ms ? agreed_ms - read_at_ms : 0};
+    if (is_prompt) peer->clocks = sample;
+    return !myco_clocks_agree(sample.steady_offset_ms, peer->clocks.steady_offset_ms) ||
+           !myco_clocks_agree(sample.agreed_offset_ms, peer->clocks.agreed_offset_ms);
 }
 
 void core_latency_receive(struct myco_core *core, uint64_t from, struct myco_slice payload)
@@ -211,15 +240,23 @@ void core_latency_receive(struct myco_core *core, uint64_t from, struct myco_sli
     peer->pause_ms = clamp_latency(pause_ms, RTT_MS_MAX);
     peer->stalled = flags & FLAG_STALLED;
     peer->needs_lease = flags & FLAG_NEEDS_LEASE;
+    bool is_response = kind == PONG && pinged_ns && pinged_ns == peer->ping_sent_ns;
+    bool has_other_clocks = read_clocks(core, peer, is_response, &in);
     if (kind == PING) {
         send_ping_or_pong(core, from, PONG, pinged_ns);
-        if (their_rtt_us && differ_significantly(their_rtt_us, peer->rtt_us)) ping_peer(core, from);
-    } else if (pinged_ns && pinged_ns == peer->ping_sent_ns) {
+        if (their_rtt_us && differ_significantly(their_rtt_us, peer->rtt_us))
+            core_latency_ping(core, from);
+    } else if (is_response) {
         uint64_t sample_us = (myco_now_ns(core->env) - pinged_ns) / 1000;
         peer->ping_sent_ns = 0;
         add_sample(core, peer, sample_us);
-        if (!peer->rtt_us || differ_significantly(sample_us, peer->rtt_us)) ping_peer(core, from);
+        if (!peer->rtt_us || differ_significantly(sample_us, peer->rtt_us))
+            core_latency_ping(core, from);
     }
+    /* In a large cluster, most pings come from nodes whose clocks do not matter here. */
+    if (has_other_clocks && myco_raft_log_role(core->log, from) == MYCO_ROLE_VOTER &&
+        (kind == PONG || peer->clocks.steady_offset_ms))
+        core_latency_ping(core, from);
 }
 
 static void forget_silent_peers(struct myco_core *core, uint64_t now_ms)
@@ -236,7 +273,7 @@ static void ping_leader(struct myco_core *core)
     bool is_leader_near =
         peer && peer->rtt_us && peer->rtt_us < NEGLIGIBLE_LATENCY_MS * UINT64_C(1000);
     if (core_needs_lease(core) && !(is_leader_near && core_has_lease_or_sleeps(core)))
-        ping_peer(core, leader);
+        core_latency_ping(core, leader);
 }
 
 static void ping_next_peer(struct myco_core *core)
@@ -247,8 +284,8 @@ static void ping_next_peer(struct myco_core *core)
         latency->link_cursor = 0;
         id = myco_route_next_linked_peer(core->route, &latency->link_cursor);
     }
-    ping_peer(core, id);
-    if (core->env->latency.rtt_ms) ping_peer(core, latency->slowest_peer);
+    core_latency_ping(core, id);
+    if (core->env->latency.rtt_ms) core_latency_ping(core, latency->slowest_peer);
     ping_leader(core);
 }
 
@@ -258,6 +295,7 @@ static void on_tick(struct myco_core *core)
     uint64_t now_ms = myco_now_ms(core->env);
     bool was_stalled = latency->disk.is_stalled;
     uint64_t previous_fsync_us = latency->disk.fsync_us;
+    core_clock_tick(core);
     core_disk_health_tick(core);
     core_lost_files_check_tick(core);
     bool fsync_changed = differ_significantly(previous_fsync_us, latency->disk.fsync_us) &&
@@ -280,6 +318,7 @@ static void open_latency(struct myco_core *core)
     if (core->latency->has_adaptive_op_timeout) core->options.timeout_ms = TIMEOUT_MS;
     core->env->latency = core->env->voter_latency = (struct myco_latency){0};
     core->env->is_disk_hung = false;
+    core_clock_open(core);
     core_disk_health_open(core);
 }
 
@@ -292,7 +331,7 @@ static void on_peer_up(struct myco_core *core, uint64_t peer, uint64_t generatio
 {
     (void)generation;
     if (core->peers.count <= LATENCY_BROADCAST_PEERS_MAX || core->latency->disk.is_stalled)
-        ping_peer(core, peer);
+        core_latency_ping(core, peer);
 }
 
 static void on_peer_down(struct myco_core *core, uint64_t peer)

@@ -103,7 +103,7 @@ void core_maintain_all_replicas(struct myco_core *core)
 static void wake_replicas_on_clock_jump(struct myco_core *core, uint64_t now_ms)
 {
     struct core_replication *state = core->replication;
-    int64_t wall_offset_ms = (int64_t)(core->env->ops->wall_ms(core->env) - now_ms);
+    int64_t wall_offset_ms = (int64_t)(myco_trusted_wall_ms(core->env) - now_ms);
     if (llabs(wall_offset_ms - state->wall_offset_ms) < CLOCK_JUMP_MS) return;
     state->wall_offset_ms = wall_offset_ms;
     core_activate_all_replicas(core);

@@ -8,7 +8,9 @@
 #include "core/reshard/reshard_internal.h"
 #include "core/serve/maintenance.h"
 #include "core/serve/serve.h"
+#include "core/serve/write_behind_backlog.h"
 #include "store/container.h"
+#include "store/container_internal.h"
 #include "store/shard_cursor.h"
 #include "store/shard_inherited_fences.h"
 #include "store/shard_receipts.h"
@@ -180,6 +182,32 @@ static void on_response(const struct myco_result *result, void *data)
     if (--sender->in_flight_count == 0 && !sender->replica) myco_free(sender);
 }
 
+/* The new shards start without a lead (shard_time.h), so they get all times as dates. */
+static uint64_t to_date(const struct core_sender *sender, uint64_t time_ms)
+{
+    uint64_t lead_ms =
+        myco_shard_latest_fence_epoch(sender->replica->shard, myco_str(MYCO_CLOCK_LEAD_NAME));
+    uint64_t oldest_ms = CORE_TOMBSTONE_EXPIRED + 1; /* Lower values are markers. */
+    return time_ms > lead_ms + oldest_ms ? time_ms - lead_ms : min_u64(time_ms, oldest_ms);
+}
+
+static void write_edits_with_dates(
+    struct core_sender *sender, struct myco_slice edits, struct myco_buf *out)
+{
+    const uint8_t *at = edits.data, *end = at + edits.size;
+    struct myco_buf converted = {0};
+    struct myco__edit_step step;
+    myco_buf_u8(&converted, *at++);
+    for (const uint8_t *next; at < end && (next = myco__edit_decode(at, end, &step)); at = next)
+        if (step.kind == MYCO__EDIT_PUT_EXPIRING)
+            myco_edit_put_expiring(
+                &converted, &step.element, to_date(sender, (uint64_t)step.position));
+        else
+            myco_buf_bytes(&converted, at, (size_t)(next - at));
+    myco_buf_nest(out, &converted);
+    myco_buf_free(&converted);
+}
+
 static void send_request(struct import_request *request)
 {
     struct core_sender *sender = request->sender;
@@ -189,7 +217,7 @@ static void send_request(struct import_request *request)
     op->is_write = op->is_idempotent = true;
     myco_buf_u32(&op->key, sender->replica->index);
     myco_buf_u64(&op->key, sender->round);
-    myco_buf_u64(&op->key, core_expiry_now(sender->replica));
+    myco_buf_u64(&op->key, to_date(sender, core_expiry_now(sender->replica)));
     myco_buf_append(&op->value, &request->entries);
     core_op_start(op);
 }
@@ -201,9 +229,13 @@ static struct myco_buf *add_import_entry(
     request->shard = shard;
     myco_buf_u8(&request->entries, (uint8_t)(op | (item->from_loader ? CORE_IMPORT_LOADED : 0)));
     myco_buf_u64(&request->entries, item->version);
-    myco_buf_u64(&request->entries, item->expires_ms);
+    myco_buf_u64(&request->entries, to_date(round->sender, item->expires_ms));
     myco_buf_slice(&request->entries, item->key);
-    myco_buf_slice(&request->entries, item->value);
+    if ((op & ~(unsigned)(CORE_IMPORT_EXTENDS | CORE_IMPORT_HAS_SIZE)) == MYCO_OP_EDIT &&
+        *(const uint8_t *)item->value.data == MYCO_TYPE_HASH)
+        write_edits_with_dates(round->sender, item->value, &request->entries);
+    else
+        myco_buf_slice(&request->entries, item->value);
     round->size += item->key.size + item->value.size;
     round->count++;
     return &request->entries;
@@ -323,7 +355,7 @@ static void send_fences_to_new_shards(struct core_sender *sender, struct core_ro
          i++) {
         uint64_t limit = core_fence_max_epoch(sender->core, fence.key);
         if (myco_is_cursor(fence.key)) continue; /* Not a token: a writer's old position. */
-        if (myco_is_inherited_count(fence.key)) continue;
+        if (myco_is_inherited_count(fence.key) || myco_is_clock_lead(fence.key)) continue;
         if (!fence.version || (limit && fence.version > limit)) continue;
         for (uint32_t shard = 0; shard < round->target_septum->options.shard_count; shard++)
             add_import_entry(round, shard, MYCO_OP_NOOP, &fence);

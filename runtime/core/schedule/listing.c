@@ -87,7 +87,7 @@ static void pack_id_and_queue(msgpack_packer *pack, struct myco_slice key)
 static uint64_t log_clock_skew_ms(const struct core_replica *replica)
 {
     struct myco_env *env = replica->core->env;
-    uint64_t now_ms = core_expiry_now(replica), wall_ms = env->ops->wall_ms(env);
+    uint64_t now_ms = core_expiry_now(replica), wall_ms = myco_trusted_wall_ms(env);
     return now_ms > wall_ms + CLOCK_SKEW_TOLERANCE_MS ? now_ms - wall_ms : 0;
 }
 

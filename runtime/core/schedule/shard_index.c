@@ -10,6 +10,7 @@
 #include "core/serve/serve.h"
 #include "core/serve/table_scan.h"
 #include "core/shards/replicas.h"
+#include "store/shard_time.h"
 #include "stream/pubsub/bus.h"
 
 #define STAMP_COUNTER_BITS    20
@@ -154,6 +155,7 @@ struct myco_timed_context core_timed_make_context(struct core_replica *replica)
     if (*stamp >> STAMP_COUNTER_BITS > now_ms + 2) *stamp = (now_ms + 2) << STAMP_COUNTER_BITS;
     *stamp = *stamp + 1 > now_ms << STAMP_COUNTER_BITS ? *stamp + 1 : now_ms << STAMP_COUNTER_BITS;
     return (struct myco_timed_context){.now_ms = now_ms,
+        .clock_lead_ms = myco_shard_clock_lead_ms(replica->shard),
         .job_sequence = *stamp,
         .queues = core_timed_queues(replica),
         .load_zone = core_timed_load_zone,

@@ -31,6 +31,7 @@ struct core_gate {
     enum core_gate_replies replies;
 
     _Alignas(64) uint64_t time_floor_ms; /* See myco_shard_clock_offset_ms(). */
+    uint64_t clock_lead_ms;              /* See myco_shard_clock_lead_ms(). */
     uint64_t idle_expiry_ms;
     /* The remote primary to which a calling thread may send reads or writes directly, or 0. */
     uint64_t read_primary, write_primary;
@@ -150,7 +151,8 @@ static inline uint32_t shard_of_key(
 static inline uint64_t expiry_now_ms(
     const struct core_reads *reads, const struct core_gate *gate, uint64_t now_ms)
 {
-    uint64_t wall_ms = now_ms + LOAD_RELAXED(&reads->wall_offset_ms);
+    uint64_t wall_ms =
+        now_ms + LOAD_RELAXED(&reads->wall_offset_ms) + LOAD_RELAXED(&gate->clock_lead_ms);
     uint64_t offset_ms = LOAD_RELAXED(&gate->time_floor_ms);
     if (LOAD_RELAXED(&gate->kind) == CORE_GATE_NEAR) return now_ms + offset_ms; /* near_cache.h */
     uint64_t time_floor_ms = offset_ms + myco_shard_slow_clock_ms(now_ms);

@@ -6,6 +6,7 @@
 #include "core/serve/value_compression.h"
 #include "core/shards/replicas.h"
 #include "store/shard_read_lease.h"
+#include "store/shard_time.h"
 
 struct core_reads *core_reads_new(struct myco_env *env)
 {
@@ -111,8 +112,10 @@ struct core_gate *core_gate_find(const struct myco_core *core, uint64_t septum, 
 
 struct core_gate *core_gate_of(struct core_replica *replica)
 {
-    if (!replica->gate)
-        replica->gate = core_gate_find(replica->core, replica->septum, replica->index);
+    if (replica->gate) return replica->gate;
+    replica->gate = core_gate_find(replica->core, replica->septum, replica->index);
+    if (replica->gate)
+        STORE_RELAXED(&replica->gate->clock_lead_ms, myco_shard_clock_lead_ms(replica->shard));
     return replica->gate;
 }
 
@@ -262,7 +265,9 @@ void core_gates_adjust_ordered_count(struct core_gates *gates, int delta)
 
 void core_gate_update_clock_floor(struct core_replica *replica)
 {
-    if (replica->gate && replica->gate->kind != CORE_GATE_NEAR)
+    if (!replica->gate) return;
+    STORE_RELAXED(&replica->gate->clock_lead_ms, myco_shard_clock_lead_ms(replica->shard));
+    if (replica->gate->kind != CORE_GATE_NEAR)
         STORE_RELAXED(&replica->gate->time_floor_ms, myco_shard_clock_offset_ms(replica->shard));
 }
 
@@ -401,7 +406,7 @@ void core_reads_tick(struct core_reads *reads)
     myco_quick_clock_tick(&reads->clock, reads->env);
     core_reads_set_lease(reads, reads->lease_deadline_ns);
     bool has_cycle_counter = reads->clock.ns_per_count && reads->ops->counter_is_tsc;
-    STORE_RELAXED(&reads->wall_offset_ms, reads->ops->wall_ms(reads->env) - now_ms);
+    STORE_RELAXED(&reads->wall_offset_ms, myco_trusted_wall_ms(reads->env) - now_ms);
     for (struct core_gates *gates = reads->septum_gates_list; gates; gates = gates->next)
         STORE_RELAXED(&gates->has_fast_path, !gates->compress_min_bytes && has_cycle_counter);
 }

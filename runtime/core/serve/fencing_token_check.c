@@ -10,6 +10,7 @@
 #include "store/shard_cursor.h"
 #include "store/shard_inherited_fences.h"
 #include "store/shard_lock_floor.h"
+#include "store/shard_time.h"
 
 void core_token_free(struct core_token *token)
 {
@@ -61,7 +62,8 @@ int core_fence_check(const struct myco_core *core, const struct myco_fence *fenc
             MYCO_FENCE_NAME_SIZE_MAX);
         return MYCO_EINVAL;
     }
-    if (myco_is_cursor(myco_str(fence->name)) || myco_is_inherited_count(myco_str(fence->name))) {
+    if (myco_is_cursor(myco_str(fence->name)) || myco_is_inherited_count(myco_str(fence->name)) ||
+        myco_is_clock_lead(myco_str(fence->name))) {
         snprintf(message, size, "the fencing token name '%s' is reserved: use another name",
             fence->name);
         return MYCO_EINVAL;

@@ -23,6 +23,7 @@
 #include "core/shards/active_replicas.h"
 #include "store/container.h"
 #include "store/shard_log_holds.h"
+#include "store/shard_time.h"
 
 #define PARKED_WATCHES_MAX     65536u
 #define PAGE_SIZE_MAX          (256u * 1024)
@@ -67,6 +68,7 @@ struct watch_page {
     struct myco_slice prefix;
     uint64_t epoch, offset;
     uint64_t event_epoch, event_offset; /* The record of the last event. */
+    uint64_t clock_lead_ms;
     uint32_t event_count;
     int status;
     bool keys_only, is_full;
@@ -137,7 +139,7 @@ static bool add_write_to_watch_page(
     page->event_offset = offset;
     myco_buf_u8(page->out, (uint8_t)event_kind_of(write));
     myco_buf_u64(page->out, offset);
-    myco_buf_u64(page->out, time_ms);
+    myco_buf_u64(page->out, time_ms - page->clock_lead_ms);
     myco_buf_slice(page->out, write->key);
     myco_buf_slice(page->out, value);
     page->event_count++;
@@ -161,6 +163,7 @@ static int read_page(const struct core_replica *replica, struct core_parked_watc
     const struct myco_septum_record *septum = core_septum_of(replica);
     struct watch_page page = {.options = &septum->options,
         .table = myco_shard_table(replica->shard),
+        .clock_lead_ms = myco_shard_clock_lead_ms(replica->shard),
         .out = &events,
         .prefix = myco_buf_as_slice(&parked->prefix),
         .keys_only = parked->keys_only,

@@ -10,6 +10,7 @@
 #include "core/stream/message_ttl.h"
 #include "core/stream/segments.h"
 #include "core/stream/subject_index_build.h"
+#include "store/shard_time.h"
 #include "stream/headers.h"
 #include "stream/subject_index.h"
 
@@ -186,7 +187,7 @@ static int log_append(struct core_partition *partition, struct core_token *token
     struct myco_write inline_writes[1 + EXTRA_WRITES], *writes = inline_writes;
     uint8_t key[1][MYCO_ENTRY_KEY_SIZE], (*keys)[MYCO_ENTRY_KEY_SIZE] = key;
     uint32_t message_count = request->message_count;
-    uint64_t now_ms = core_expiry_now(partition->replica);
+    uint64_t now_ms = myco_shard_date_ms(partition->replica->shard);
     size_t writes_size = (message_count + request->deadline_count + EXTRA_WRITES) * sizeof *writes;
     struct append_buffers *buffers =
         message_count > 1 ? myco_try_alloc(sizeof *buffers + writes_size) : NULL;

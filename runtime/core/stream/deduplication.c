@@ -95,7 +95,7 @@ static void schedule_expiry(struct core_ids *ids, const struct core_message_id *
 {
     postpone_expiry_from_offset(ids, id->offset);
     if (!ids->period_count ||
-        id->time_ms / EXPIRY_GROUP_SPAN_MS >
+        id->time_ms / EXPIRY_GROUP_SPAN_MS !=
             expiry_group_at(ids, ids->period_count - 1)->time_ms / EXPIRY_GROUP_SPAN_MS) {
         if (ids->period_count == ids->period_capacity)
             resize_periods(ids, ids->period_count ? ids->period_count * 2 : PERIOD_CAPACITY_MIN);

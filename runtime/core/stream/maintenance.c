@@ -6,6 +6,7 @@
 #include "core/stream/removed_ids.h"
 #include "core/stream/segments.h"
 #include "core/stream/subject_index_build.h"
+#include "store/shard_time.h"
 #include "stream/consumer_group.h"
 
 /* Old message IDs and silent group members are dropped this often. */
@@ -27,7 +28,8 @@ static uint64_t ms_until_oldest_expires(const struct core_partition *partition, 
 {
     if (!ttl_ms || ttl_ms > UINT64_MAX / 2 || partition->first > partition->last) return UINT64_MAX;
     if (partition->oldest.offset != partition->first) return 0;
-    return saturating_sub(partition->oldest.time_ms + ttl_ms, core_expiry_now(partition->replica));
+    uint64_t now_ms = myco_shard_date_ms(partition->replica->shard);
+    return saturating_sub(ttl_ms, saturating_sub(now_ms, partition->oldest.time_ms));
 }
 
 static uint64_t retention_delay_ms(

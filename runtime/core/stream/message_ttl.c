@@ -9,6 +9,7 @@
 #include "core/stream/record_builder.h"
 #include "core/stream/stream_internal.h"
 #include "core/stream/subject_index_build.h"
+#include "store/shard_time.h"
 #include "stream/subject_index.h"
 
 #define NO_DEADLINE         MYCO_ENTRY_OFFSET_MAX /* The most that a myco_offsets can hold. */
@@ -194,7 +195,7 @@ static void collect_expired_offsets(
     struct core_partition *partition, uint64_t ttl_ms, struct myco_offsets *due)
 {
     struct core_deadlines *deadlines = &partition->deadlines;
-    uint64_t now_ms = core_expiry_now(partition->replica);
+    uint64_t now_ms = myco_shard_date_ms(partition->replica->shard);
     unsigned messages_left = EXPIRIES_PER_STEP;
     bool is_oldest = true;
     if (deadline_after(deadlines->oldest_ms, ttl_ms) > now_ms) return;
@@ -229,7 +230,10 @@ uint64_t core_deadlines_delay_ms(
         deadlines->by_time.count ? myco_offsets_next(&deadlines->by_time, 1) : NO_DEADLINE;
     if (core_expires_ttl_per_message(partition, options) &&
         myco_offsets_next(&partition->live, deadlines->no_expiry_offset + 1))
-        due_ms = min_u64(due_ms, deadline_after(deadlines->oldest_ms, options->ttl_ms));
+        due_ms =
+            min_u64(due_ms, deadline_after(deadlines->oldest_ms +
+                                               myco_shard_clock_lead_ms(partition->replica->shard),
+                                options->ttl_ms));
     if (due_ms == NO_DEADLINE) return UINT64_MAX;
     return saturating_sub(due_ms, core_expiry_now(partition->replica));
 }

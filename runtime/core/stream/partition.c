@@ -12,6 +12,7 @@
 #include "core/stream/segments.h"
 #include "core/stream/subject_index_build.h"
 #include "store/shard_log_holds.h"
+#include "store/shard_time.h"
 #include "stream/segment_file.h"
 #include "stream/subject_index.h"
 
@@ -230,8 +231,8 @@ uint64_t core_partition_deduplication_start_offset(const struct core_partition *
 {
     uint64_t from_offset = max_u64(partition->first, partition->storage.sealed_offset + 1);
     uint64_t latest_start = saturating_sub(partition->last + 1, MESSAGE_IDS_LOADED_MIN);
-    uint64_t since_ms =
-        saturating_sub(core_expiry_now(partition->replica), dedup_window_ms(partition->replica));
+    uint64_t since_ms = saturating_sub(
+        myco_shard_date_ms(partition->replica->shard), dedup_window_ms(partition->replica));
     uint64_t offset = search_by_time(partition, from_offset, partition->last + 1, since_ms);
     if (offset > latest_start) offset = latest_start > from_offset ? latest_start : from_offset;
     return offset;

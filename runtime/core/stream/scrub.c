@@ -76,7 +76,7 @@ static struct core_scrub *scrub_of(const struct myco_core *core)
 
 static uint64_t wall_ms(const struct myco_core *core)
 {
-    return core->env->ops->wall_ms(core->env);
+    return myco_trusted_wall_ms(core->env);
 }
 
 /* ── The saved position ── */

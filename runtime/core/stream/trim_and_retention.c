@@ -14,6 +14,7 @@
 #include "core/stream/record_builder.h"
 #include "core/stream/removed_ids.h"
 #include "core/stream/segments.h"
+#include "store/shard_time.h"
 
 /* Retention runs again after this many appended bytes. */
 #define RETENTION_TRIGGER_BYTES (1024 * 1024)
@@ -184,12 +185,15 @@ static uint64_t oldest_offset_within_limits(
 static uint64_t first_unexpired_offset(
     struct core_partition *partition, const struct myco_septum_options *options)
 {
-    uint64_t now_ms = core_expiry_now(partition->replica), oldest_ms, offset = partition->first;
+    uint64_t now_ms = myco_shard_date_ms(partition->replica->shard), oldest_ms,
+             offset = partition->first;
     if (!options->ttl_ms || options->ttl_ms > now_ms ||
         core_expires_ttl_per_message(partition, options))
         return offset;
     uint64_t since_ms = now_ms - options->ttl_ms + 1;
-    if (partition->oldest.offset != partition->first || partition->oldest.time_ms < since_ms)
+    /* A date in the future comes from a wrong clock. That message expires with a later one. */
+    if (partition->oldest.offset != partition->first || partition->oldest.time_ms < since_ms ||
+        partition->oldest.time_ms > now_ms)
         /* A lower bound suffices. */
         (void)core_partition_find_by_time(partition, since_ms, &offset);
     /* Caches the oldest message's time, from which the next expiry is scheduled. */

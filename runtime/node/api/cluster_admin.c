@@ -4,7 +4,9 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "bridge/script_support.h"
 #include "core/member/member.h"
+#include "core/serve/clock_reset.h"
 #include "core/stream/stream.h"
 #include "node/api/blocking.h"
 
@@ -279,6 +281,16 @@ int myco_gossip_keys_change_async(
     NODE_REQUIRE(verb, myco_thread_err());
     NODE_REQUIRE(key, myco_thread_err());
     return post_local_call(node, change_gossip_keys, verb, key, cb, data);
+}
+
+static void start_clock_reset(struct myco_core *core, const struct node_operation *op)
+{
+    core_clock_reset(core, op->cb, op->data);
+}
+
+int myco__clock_reset_async(struct myco *node, myco_result_cb cb, void *data)
+{
+    return node_submit(node, &(struct node_operation){start_clock_reset, cb, data});
 }
 
 static void start_scrub(struct myco_core *core, const struct node_operation *op)

@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "core/member/adaptive_latency.h"
 #include "core/schedule/schedule.h"
 #include "sim/timed/timed.h"
 #include "stream/pubsub/bus.h"
@@ -186,6 +187,16 @@ static uint64_t wall_ms(struct sim_world *world, unsigned host)
     return env->ops->wall_ms(env);
 }
 
+/* Makes a node believe its wall clock at once, instead of after the time that a step must last. */
+static void adopt_wall_clock(struct myco_core *core)
+{
+    core_clock_open(core);
+    MYCO_MAP_EACH (struct core_peer_latency, peer, &core->latency->peer_latencies) {
+        peer->clocks = (struct core_clock_sample){0};
+        peer->ping_sent_ns = 0;
+    }
+}
+
 /* Sets all wall clocks to the same time, LEAD_TIME_MS before the schedule next fires. */
 static void advance_wall_clocks(struct sim_schedule_failover *timed)
 {
@@ -194,9 +205,11 @@ static void advance_wall_clocks(struct sim_schedule_failover *timed)
     for (unsigned i = 0; i < world->options.nodes; i++)
         if (wall_ms(world, i) > latest_ms) latest_ms = wall_ms(world, i);
     timed->round.fire_time_ms = (latest_ms + LEAD_TIME_MS) / MINUTE_MS * MINUTE_MS + MINUTE_MS;
-    for (unsigned i = 0; i < world->options.nodes; i++)
+    for (unsigned i = 0; i < world->options.nodes; i++) {
         myco_sim_jump_wall_clock(
             world->sim, i, (int64_t)(timed->round.fire_time_ms - LEAD_TIME_MS - wall_ms(world, i)));
+        if (world->nodes[i].core) adopt_wall_clock(world->nodes[i].core);
+    }
 }
 
 /* Returns the host of the primary for the schedule's shard or, at random, for a message's shard. */

@@ -38,11 +38,11 @@ static uint64_t next_fire_ms(const struct myco_timed_record *timed,
     expr[timed->cron_expr.size] = 0;
     if (myco_cron_parse(&cron, expr, err)) return 0;
     if (cron.zone[0] && !(zone = context->load_zone(cron.zone, err, context->data))) return 0;
-    uint64_t next = myco_cron_next(&cron, zone, after_ms);
+    uint64_t next = myco_cron_next(&cron, zone, after_ms - context->clock_lead_ms);
     if (!next)
         myco_err(err, MYCO_EINVAL,
             "cron: \"%s\" does not fire within nine years, so it cannot be scheduled", expr);
-    return next;
+    return next ? next + context->clock_lead_ms : 0;
 }
 
 static void reschedule_cron(
@@ -236,17 +236,17 @@ static void add_timed_item(struct myco_timed_outcome *out, const struct myco_tim
         return;
     }
     if (check_new_record(new_record, &out->err)) return;
+    uint64_t origin_ms = request->is_due_relative ? context->now_ms : context->clock_lead_ms;
     new_record->created_ms = context->now_ms;
     new_record->queue_order = context->job_sequence;
     if (new_record->kind == MYCO_TIMED_QUEUE) {
         set_queue(out, current, new_record->limits, current && current->is_paused);
     } else if (new_record->kind == MYCO_TIMED_CRON) {
         add_cron(out, current, context);
-    } else if (new_record->due_ms >
-               (request->is_due_relative ? 0 : context->now_ms) + DELAY_MS_MAX) {
+    } else if (new_record->due_ms > context->now_ms - origin_ms + DELAY_MS_MAX) {
         myco_err(&out->err, MYCO_EINVAL, "the due time is more than ten years in the future");
     } else {
-        if (request->is_due_relative) new_record->due_ms += context->now_ms;
+        new_record->due_ms += origin_ms;
         if (new_record->kind == MYCO_TIMED_JOB)
             add_job(out, request, current, context);
         else

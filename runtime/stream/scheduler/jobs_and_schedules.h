@@ -111,8 +111,9 @@ enum myco_feature myco_timed_request_required_feature(const struct myco_timed_re
 struct myco_job_queues;
 
 struct myco_timed_context {
-    uint64_t now_ms;       /* The shard's clock, myco_shard_log_time_ms(). */
-    uint64_t job_sequence; /* Increases within the shard. It orders jobs and attempts. */
+    uint64_t now_ms;        /* The shard's clock, myco_shard_log_time_ms(). */
+    uint64_t clock_lead_ms; /* How far that clock is ahead of dates. */
+    uint64_t job_sequence;  /* Increases within the shard. It orders jobs and attempts. */
     const struct myco_job_queues *queues; /* The shard's queues (job_queues.h), or NULL. */
     /* Returns a time zone that is valid until the next call, or NULL with `err` set. */
     const struct myco_zone *(*load_zone)(const char *name, struct myco_err *err, void *data);

@@ -10,8 +10,9 @@
 #include "mycorrizal_redis.h"
 #include "redis/formats/resp.h"
 
-#define JUMP_MS 60000 /* Twice the TTL and the idle timeout. */
-#define KEY     myco_str("k")
+#define JUMP_MS                                                                                    \
+    4500 /* Past the TTL and the idle timeout, but small enough to be trusted at once. */
+#define KEY myco_str("k")
 
 static uint64_t septum;
 static char septum_name[16];
@@ -203,7 +204,7 @@ static void create_key(const char *options, const struct way *way)
     if (way->is_missing == by_redis_field) {
         redis(0, 0, "HSET h f 1 lasting 2", "");
         redis(0, 0, "PERSIST h", "");
-        redis(0, 0, "HEXPIRE h 30 FIELDS 1 f", "");
+        redis(0, 0, "HEXPIRE h 4 FIELDS 1 f", "");
     }
     run_for(300);
     for (unsigned host = 0; host < CORE_TRIO; host++) {
@@ -247,7 +248,7 @@ static void test_failover(const char *options, const struct way *way, unsigned d
 
 static void test_clock_set_back(const struct way *way)
 {
-    create_key("ttl=30s", way);
+    create_key("ttl=4s", way);
     unsigned primary = primary_host(septum);
     jump_clock(primary);
     bool was_missing = way->is_missing(primary);
@@ -259,7 +260,7 @@ static void test_clock_set_back(const struct way *way)
 
 static void test_fast_replica(const struct way *way)
 {
-    create_key("ttl=30s read=local", way);
+    create_key("ttl=4s read=local", way);
     unsigned replica = (primary_host(septum) + 1) % CORE_TRIO;
     jump_clock(replica);
     ok(!way->is_missing(replica), "%s: a replica's clock does not expire a key", way->name);
@@ -272,7 +273,7 @@ static void test_renewal(const struct way *way)
 {
     struct answer renewal = {0};
     struct myco_change renew = {.kind = MYCO_CHANGE_EXPIRE, .key = KEY, .ttl_ms = MYCO_TTL_NEVER};
-    create_key("ttl=30s", way);
+    create_key("ttl=4s", way);
     unsigned primary = primary_host(septum);
     myco_core_change(core_of(primary), septum, &renew, 0, NULL, on_answer, &renewal);
     jump_clock(primary);
@@ -284,7 +285,7 @@ static void test_renewal(const struct way *way)
 
 static void test_restart(void)
 {
-    create_key("ttl=30s", ways);
+    create_key("ttl=4s", ways);
     unsigned primary = primary_host(septum);
     jump_clock(primary);
     bool was_missing = by_get(primary);
@@ -308,7 +309,7 @@ static bool is_key_sent(void *replica)
 /* The key expires after it was sent, and the sweep is too far behind to delete it in time. */
 static void test_resharding(void)
 {
-    create_key("ttl=30s", ways);
+    create_key("ttl=4s", ways);
     unsigned primary = primary_host(septum);
     struct core_replica *replica = core_replica_find(core_of(primary), septum, 0);
     replica->expiry.batch_offset = UINT64_MAX;
@@ -329,7 +330,7 @@ static void test_live_key(void)
 {
     struct answer answer = {0};
     struct myco_put_options lasting = {.ttl_ms = 2 * JUMP_MS};
-    create_key("ttl=30s", ways);
+    create_key("ttl=4s", ways);
     myco_core_put(core_of(0), septum, myco_str("live"), zeros(1), &lasting, on_answer, &answer);
     require(&answer, "put a key");
     unsigned primary = primary_host(septum);
@@ -347,13 +348,13 @@ int main(void)
     scenario_start();
     EACH_WAY(way)
     {
-        test_failover("ttl=30s", way, 0);
-        if (way->sees_idle_keys) test_failover("idle=30s", way, 0);
+        test_failover("ttl=4s", way, 0);
+        if (way->sees_idle_keys) test_failover("idle=2s", way, 0);
         if (way->is_missing == by_redis_field) continue;
         test_renewal(way);
         test_clock_set_back(way);
     }
-    test_failover("ttl=30s", ways, 1);
+    test_failover("ttl=4s", ways, 1);
     test_fast_replica(&(struct way){"get", by_get});
     test_fast_replica(&(struct way){"direct get", by_direct_get});
     test_restart();

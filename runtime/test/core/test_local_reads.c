@@ -267,11 +267,11 @@ static void test_cache_failover(void)
 static void test_expiry_on_fast_primary(const char *spec)
 {
     start(spec, false);
-    await_local_gets(put_on(primary, KEY, 30000));
+    await_local_gets(put_on(primary, KEY, 4000));
     struct core_replica *replica = core_replica_find(core_of(primary), septum, 0);
     replica->expiry.batch_offset = UINT64_MAX;
     replica->expiry.batch_deletions_left = 0;
-    myco_sim_jump_wall_clock(trio.sim, primary, 60000);
+    myco_sim_jump_wall_clock(trio.sim, primary, 4500);
     get_in_list(false, 0);
     run_for(1500); /* A near cache's watch has then passed a barrier. */
     ok(gets_version(0), "%s: a key that the primary reported as expired is gone", spec);

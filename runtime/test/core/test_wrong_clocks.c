@@ -1,0 +1,271 @@
+/* Wall clocks that are a year off. A brief or isolated error has no effect, a lasting step of most
+ * voters is followed, and core_clock_reset() undoes that. */
+#include "core/engine/commands.h"
+#include "core/member/adaptive_latency.h"
+#include "core/reshard/reshard.h"
+#include "core/schedule/schedule.h"
+#include "core/serve/clock_reset.h"
+#include "core/serve/direct_reads.h"
+#include "core/stream/append.h"
+#include "core/stream/stream.h"
+#include "redis/formats/resp.h"
+#include "scenario_kit.h"
+
+#define DAY_S       86400
+#define YEAR_MS     (INT64_C(365) * DAY_S * 1000)
+#define ADOPTION_MS 35000
+
+static uint64_t septum;
+static char reply[64];
+
+static long long true_time_s(void)
+{
+    return (long long)myco_sim_shared_wall_ms(trio.sim) / 1000;
+}
+
+static void on_redis_reply(const struct myco_result *result, void *answer)
+{
+    snprintf(reply, sizeof reply, "%.*s", (int)result->value.size,
+        result->value.size ? (const char *)result->value.data : "");
+    on_answer(result, answer);
+}
+
+/* Runs a command whose words are separated by spaces, and returns the last number of its reply. */
+MYCO_PRINTF(1, 2) static long long redis(const char *format, ...)
+{
+    struct answer answer = {0};
+    struct myco_buf command = {0};
+    char text[128];
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(text, sizeof text, format, arguments);
+    va_end(arguments);
+    unsigned word_count = 1;
+    for (const char *at = text; *at; at++) word_count += *at == ' ';
+    myco_resp_array(&command, word_count);
+    for (const char *word = text; word_count--; word += strcspn(word, " ") + 1)
+        myco_resp_bytes(&command, myco_bytes(word, strcspn(word, " ")));
+    myco_core_run_redis(
+        core_of(0), septum, myco_buf_as_slice(&command), 0, 0, on_redis_reply, &answer);
+    require(&answer, text);
+    myco_buf_free(&command);
+    const char *number = strrchr(reply, ':');
+    return number ? strtoll(number + 1, NULL, 10) : 0;
+}
+
+static bool is_near(long long seconds, long long expected)
+{
+    return llabs(seconds - expected) <= 120;
+}
+
+static void jump(unsigned host_mask, int64_t ms)
+{
+    for (unsigned host = 0; host < CORE_TRIO; host++)
+        if (host_mask >> host & 1) myco_sim_jump_wall_clock(trio.sim, host, ms);
+}
+
+static void start(void)
+{
+    scenario_start();
+    septum = create_septum("keys", "kind=durable shards=1 replicas=2 types=yes");
+    redis("SET k v EX %d", DAY_S);
+}
+
+/* Also logs a record, which makes the shard's time permanent. */
+static bool has_true_time(void)
+{
+    redis("SET other v");
+    return is_near(redis("TTL k"), DAY_S);
+}
+
+static unsigned leader_host(void)
+{
+    unsigned host = 0;
+    while (!myco_raft_log_is_leader(core_of(host)->log)) host++;
+    return host;
+}
+
+static void test_brief_jump(void)
+{
+    start();
+    jump(7, YEAR_MS);
+    run_for(10000);
+    ok(has_true_time(), "a step of all clocks is ignored at first");
+    ok(core_wall_clock_error_ms(core_of(0)) > YEAR_MS - 1000, "a node reports its wrong clock");
+    jump(7, -YEAR_MS);
+    run_for(ADOPTION_MS);
+    ok(has_true_time() && !core_wall_clock_error_ms(core_of(0)), "and it leaves no trace");
+    scenario_stop();
+}
+
+static void test_one_wrong_clock(void)
+{
+    start();
+    for (int is_leader = 0; is_leader < 2; is_leader++) {
+        unsigned host = is_leader ? leader_host() : primary_host(septum);
+        jump(1u << host, YEAR_MS);
+        run_for(ADOPTION_MS);
+        ok(has_true_time(), "a lasting step on the %s is ignored",
+            is_leader ? "leader" : "primary");
+        jump(1u << host, -YEAR_MS);
+        run_for(ADOPTION_MS);
+    }
+    jump(1u << primary_host(septum), YEAR_MS);
+    restart_all_nodes();
+    ok(is_near(redis("TTL k"), DAY_S - 140), "a clock that is wrong at the start is ignored");
+    scenario_stop();
+}
+
+static void test_long_stop(void)
+{
+    start();
+    for (unsigned host = 0; host < CORE_TRIO; host++)
+        myco_sim_crash_kind(trio.sim, host, MYCO_SIM_KILL);
+    jump(7, YEAR_MS);
+    for (unsigned host = 0; host < CORE_TRIO; host++) myco_sim_start(trio.sim, host);
+    run_until(core_trio_ready, &trio, "the restart");
+    is_int(redis("EXISTS k"), 0, "the time of a long stop counts at once");
+    scenario_stop();
+}
+
+static int reset_clock(unsigned host, uint64_t *ahead_count)
+{
+    struct answer answer = {0};
+    core_clock_reset(core_of(host), on_answer, &answer);
+    await(&answer);
+    *ahead_count += answer.version;
+    return answer.status;
+}
+
+static void reset_all_clocks(void)
+{
+    for (int round = 0; round < 10; round++) {
+        uint64_t ahead_count = 0;
+        for (unsigned host = 0; host < CORE_TRIO; host++)
+            if (reset_clock(host, &ahead_count)) bail_out("cannot reset a clock");
+        if (!ahead_count) return;
+        run_for(100);
+    }
+    bail_out("shards stay ahead");
+}
+
+static int job_request(enum myco_schedule_operation verb, uint64_t at_ms)
+{
+    struct answer answer = {0};
+    struct myco_schedule request = {
+        .size = sizeof request, .verb = verb, .queue = "q", .at_ms = at_ms};
+    myco_core_schedule(core_of(0), &request, on_answer, &answer);
+    return await(&answer);
+}
+
+static void check_deadlines(const char *when)
+{
+    long long deadline_s = true_time_s() + 600;
+    redis("SET absolute v EXAT %lld", deadline_s);
+    ok(is_near(redis("TTL absolute"), 600) && redis("EXPIRETIME absolute") == deadline_s,
+        "%s: absolute deadlines are right", when);
+    ok(is_near(redis("TTL during"), DAY_S - 100) &&
+            is_near(redis("HTTL hash FIELDS 1 f"), DAY_S - 100),
+        "%s: keys and fields keep their remaining time", when);
+    is_int(redis("EXISTS k"), 0, "%s: an expired key stays expired", when);
+    for (unsigned host = 0; host < CORE_TRIO; host++)
+        if (core_shards_ahead_ms(core_of(host))) ok(false, "%s: n%u is ahead", when, host);
+}
+
+static bool is_direct_get_found(void)
+{
+    struct myco_value value = {0};
+    struct myco_core *core = core_of(primary_host(septum));
+    int status = core_reads_get(core_gates_of(core, septum), myco_str("brief"), &value);
+    myco_value_release(&value);
+    return status == 0;
+}
+
+/* The shard logs nothing for 8 s, in which its lower bound of time advances by only 7 s. */
+static void check_direct_reads(void)
+{
+    struct core_replica *replica = core_replica_find(core_of(primary_host(septum)), septum, 0);
+    core_gates_of(replica->core, septum);
+    redis("SET brief v EX 8");
+    replica->expiry.batch_offset = UINT64_MAX; /* Stops the sweep. */
+    replica->expiry.batch_deletions_left = 0;
+    get(primary_host(septum), septum, myco_str("brief"));
+    bool was_found = is_direct_get_found();
+    run_for(8200);
+    ok(was_found && !is_direct_get_found(), "direct reads follow the shard's time");
+}
+
+static void on_page(const struct myco_stream_page *page, void *answer)
+{
+    uint64_t time_ms = page->count ? page->items[page->count - 1].time_ms : 0;
+    on_answer(&(struct myco_result){.status = page->status, .version = time_ms}, answer);
+}
+
+static void append(uint64_t stream)
+{
+    struct answer answer = {0};
+    struct core_append message = {.subject = myco_str("events"), .data = myco_str("message")};
+    core_stream_append(core_of(0), stream, &message, on_answer, &answer);
+    require(&answer, "append a message");
+}
+
+static bool is_resharded(void *data)
+{
+    (void)data;
+    return !myco_state_septum_named(core_of(0)->state, "keys")->reshard;
+}
+
+static void test_reset(void)
+{
+    struct answer answer = {0};
+    uint64_t ahead_count = 0;
+    start();
+    myco_core_stream_open(core_of(0), "events", "partitions=1", 0, on_answer, &answer);
+    require(&answer, "create a stream");
+    uint64_t stream = answer.version;
+    unsigned most_hosts = 7 & ~(1u << primary_host(septum));
+    jump(most_hosts, YEAR_MS);
+    run_for(ADOPTION_MS);
+    is_int(redis("EXISTS k"), 0, "the cluster follows a lasting step of most voters");
+    redis("SET during v EX %d", DAY_S);
+    redis("HSET hash f v");
+    redis("HEXPIRE hash %d FIELDS 1 f", DAY_S);
+    append(stream);
+    if (job_request(MYCO_SCHEDULE_PUSH, (uint64_t)true_time_s() * 1000 + 3 * YEAR_MS))
+        bail_out("cannot push a job");
+    jump(most_hosts, -YEAR_MS);
+    run_for(1000);
+    is_int(reset_clock(0, &ahead_count), MYCO_EBUSY, "a reset waits until the clocks are trusted");
+    run_for(ADOPTION_MS);
+    ok(core_shards_ahead_ms(core_of(primary_host(septum))) > YEAR_MS - 60000,
+        "the primary reports that its time is ahead");
+
+    reset_all_clocks();
+    check_deadlines("after a reset");
+    check_direct_reads();
+    int push_status = job_request(MYCO_SCHEDULE_PUSH, (uint64_t)(true_time_s() + 5) * 1000);
+    int early_status = job_request(MYCO_SCHEDULE_TAKE, 0);
+    run_for(5000);
+    ok(!push_status && early_status && !job_request(MYCO_SCHEDULE_TAKE, 0),
+        "a job becomes due at its true time");
+    append(stream);
+    core_stream_read(core_of(0), stream, 0, MYCO_FROM_TIME, 1, 8, 0, on_page, &answer);
+    require(&answer, "read the stream");
+    ok(is_near((long long)answer.version / 1000, true_time_s()), "a new message has the true time");
+    restart_all_nodes();
+    check_deadlines("after a restart");
+    core_reshard_start(core_of(0), "keys", 2, false, 0, on_answer, &answer);
+    require(&answer, "start a resharding");
+    run_until(is_resharded, NULL, "the resharding");
+    check_deadlines("after a resharding");
+    scenario_stop();
+}
+
+int main(void)
+{
+    test_brief_jump();
+    test_one_wrong_clock();
+    test_long_stop();
+    test_reset();
+    return plan_done();
+}

@@ -1,14 +1,13 @@
--- Tasks: code that waits reads as straight lines, and nothing that was started is forgotten.
+-- Tasks: coroutines that the event loop runs, under the rules of structured concurrency.
 --
--- A task is a coroutine. A parent ends after its children; one that is cancelled, or that raises,
--- cancels them. Waiting is a checkpoint: there, a cancelled task is unwound by an error (its
--- <close> variables are closed). A task is resumed on a later turn of the loop, never inside the
--- callback that it waits for.
+-- A parent ends after its children, and cancels them if it fails or is cancelled. Every wait is a checkpoint, at which
+-- an error unwinds a cancelled task. util/scheduler.lua suspends and resumes tasks; this file has their life cycle.
 
 local belongings <const> = require "mycorrizal.util.session_resources"
 local cooldown <const> = require "mycorrizal.util.cooldown"
 local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
+local scheduler <const> = require "mycorrizal.util.scheduler"
 local text <const> = require "mycorrizal.text"
 
 --- A task is a coroutine that the event loop runs. A task can wait, for example for I/O, without blocking other tasks.
@@ -18,29 +17,30 @@ local text <const> = require "mycorrizal.text"
 ---@field error any Error that the task raised.
 ---@field traceback string? Stack trace of a task that failed.
 ---@field span myco.span? Current tracing span. See mycorrizal.traces.
----@field private co thread
+---@field package co thread
 ---@field package belongs_to table? See util/session_resources.lua.
----@field private parent myco.task?
----@field children myco.task[] The child tasks that are still running. Do not modify the list.
+---@field package parent myco.task?
+---@field children myco.task[] The child tasks that are still running, in no particular order. Do not modify the list.
+---@field private position integer? Its index in its parent's `children`.
 ---@field private guard { ends_ms: number }?
 ---@field private on_end fun()[]
 ---@field private on_cancel fun()?
----@field private cancelled string? why
----@field private joined boolean?
+---@field private cancelled string? The reason.
+---@field private joined boolean? Its error is not reported, because other code handles it.
 ---@field private aborted string? The message of the abort that ended it, or a task that it waited for.
 ---@field private shields integer
----@field private token table? of what it waits for
+---@field private shield_id table? Identifies the outermost shield() that it is in.
+---@field private shielded_by table? Its parent's `shield_id` when it was created.
 ---@field private started_ms number? When the task was created, for `pulse tasks`.
 local Task <const> = {}
 Task.__index = Task
 
 local M <const> = {}
 
-local SLICE_MS <const> = 10
-local WAIT <const> = {}
-local CANCELED <const> = setmetatable({}, { __tostring = function() return "the task was cancelled" end })
-
-local current
+local CANCELED <const> = scheduler.CANCELED
+local check_cancelled <const>, running_task <const>, waiting_task <const> =
+  scheduler.check_cancelled, scheduler.running_task, scheduler.waiting_task
+local state <const> = scheduler.state
 
 --- Handles the error of a task that has no parent. The default handler logs the error.
 ---@param message string Error message with a traceback.
@@ -50,59 +50,7 @@ function M.on_error(message)
   if owner and owner.on_error then owner.on_error(message) end
 end
 
--- ── Turns ──
-
-local resume, end_hard
-
-local function schedule(task, ...) loop.defer(resume, task, ...) end
-
--- A task in a guard is suspended when its slice of time is over, and ended after its deadline, or
--- when it was cancelled and does not come to a checkpoint.
-local function arm(task)
-  local guard = task.guard
-  if not guard then return end
-  local left_ms = task.cancelled and task.shields == 0 and SLICE_MS or guard.ends_ms - loop.now_ms()
-  core.guard(task.co, SLICE_MS, left_ms)
-end
-
-function resume(task, ...)
-  if coroutine.status(task.co) ~= "suspended" then return end
-  if next(cooldown.calls_by_owner) and cooldown.postpone(resume, task, ...) then return end
-  local before = current
-  current = task
-  arm(task)
-  local ok, what = coroutine.resume(task.co, ...)
-  if task.guard then core.guard(task.co) end
-  task, current = current, before -- With try(), another task of the same coroutine may have stopped last.
-  if not ok then return end_hard(task, what) end
-  if what ~= WAIT and coroutine.status(task.co) == "suspended" then schedule(task) end
-end
-
 -- ── Waiting ──
-
-local function check_cancelled(task)
-  if task.cancelled and task.shields == 0 then error(CANCELED, 0) end
-end
-
-local function wake(task, token, ...)
-  if task.token ~= token then return end -- woken already, or cancelled
-  task.token = nil
-  schedule(task, ...)
-end
-
-local function woken(task, ...)
-  task.token = nil
-  check_cancelled(task)
-  return ...
-end
-
-local function running_task()
-  local task = current
-  if not task or coroutine.running() ~= task.co then
-    error("this call blocks, so it must be made inside a task (see mycorrizal.task)", 3)
-  end
-  return task
-end
 
 --- Calls start(…, callback), waits for the callback, and returns the callback's arguments. If `start` returns nil or
 --- false, task.await() does not wait for the callback. If `start` fails, task.await() immediately returns nil with the
@@ -110,30 +58,16 @@ end
 ---@param start fun(...): any, string?, string? Starts the operation, and returns true (or nil, message and code).
 ---@param ... any The arguments to pass to `start`, before the callback.
 ---@return any ... the arguments of the callback
-function M.await(start, ...)
-  local task = running_task()
-  check_cancelled(task)
-  local token = {}
-  task.token = token
-  local arguments = table.pack(...)
-  arguments[arguments.n + 1] = function(...) wake(task, token, ...) end
-  local started, message, code = start(table.unpack(arguments, 1, arguments.n + 1))
-  if not started then
-    task.token = nil
-    return nil, message, code
-  end
-  return woken(task, coroutine.yield(WAIT))
-end
+function M.await(start, ...) return scheduler.await(start, ...) end
 
 --- Suspends the running task for a duration.
 ---@param duration number|string How long to sleep, in seconds or as a string such as "200ms".
 function M.sleep(duration)
   local ms = text.duration_ms(duration)
-  local stop
-  local task = running_task()
-  task.on_cancel = function() stop() end
-  M.await(function(callback)
+  local task, stop = waiting_task(), nil
+  scheduler.await(function(callback)
     stop = loop.after(ms, callback)
+    task.on_cancel = stop
     return true
   end)
   task.on_cancel = nil
@@ -141,37 +75,38 @@ end
 
 --- Suspends this task until all other ready tasks have run.
 function M.yield()
-  local task = running_task()
+  local task = waiting_task()
   check_cancelled(task)
-  coroutine.yield()
+  scheduler.pass(task)
   check_cancelled(task)
 end
 
 -- ── Life ──
 
+-- Runs before the <close> variables are closed. If one of those raises the cancellation, it must not hide an error.
 local function on_raised(raised)
-  if raised == CANCELED then return { cancelled = true } end
-  return { message = raised, traceback = debug.traceback(tostring(raised), 2) }
+  local task <const> = state.current and state.current.co == coroutine.running() and state.current or {}
+  if raised ~= CANCELED then task.raised = { message = raised, traceback = debug.traceback(tostring(raised), 2) } end
+  task.raised = task.raised or { cancelled = true }
+  return task.raised
 end
 
 local function wait_for_children(task)
-  while task.children[1] do
-    task.token = {}
-    local token = task.token
-    task.children[1].on_end[#task.children[1].on_end + 1] = function() wake(task, token) end
-    coroutine.yield(WAIT) -- no checkpoint: a cancelled parent waits too
-  end
+  if not task.children[1] then return end
+  scheduler.await_uncancelled(task, function(callback) task.on_childless = callback end)
 end
 
 local function forget_child(parent, child)
-  for i, other in ipairs(parent.children) do
-    if other == child then return table.remove(parent.children, i) end
-  end
+  local children <const> = parent.children
+  local last <const> = children[#children]
+  children[child.position], last.position = last, child.position
+  children[#children] = nil
+  if parent.on_childless and not children[1] then parent.on_childless() end
 end
 
 local function report_failure(task)
   local parent = task.parent
-  if task.joined then return end
+  if task.joined or (task.joiners or 0) > 0 then return end
   if parent then
     parent.failure = parent.failure or task
     parent:cancel()
@@ -210,13 +145,21 @@ local function tell_end(task)
   for _, callback in ipairs(task.on_end) do callback() end
 end
 
-local function cancel_children(task)
-  for _, child in ipairs({ table.unpack(task.children) }) do child:cancel() end
+local function cancel_children(task, reason)
+  for _, child in ipairs(task.children) do
+    if not task.shield_id or child.shielded_by ~= task.shield_id then child:cancel(reason) end
+  end
 end
 
 local function begin(task, fn, ...)
   check_cancelled(task)
   return fn(...)
+end
+
+local function finish(task, results)
+  wait_for_children(task)
+  take_outcome(task, results)
+  tell_end(task)
 end
 
 local function body(task, fn, ...)
@@ -228,38 +171,55 @@ local function body(task, fn, ...)
   end
   if not results[1] then cancel_children(task) end
   -- Yielding ends an abort, and keeps a series of handlers from holding the event loop.
-  if (aborted or task.joined and core.is_loop_held()) and coroutine.isyieldable() then coroutine.yield() end
-  wait_for_children(task)
-  take_outcome(task, results)
-  tell_end(task)
-  return WAIT
+  if (aborted or task.joined and core.is_loop_held()) and coroutine.isyieldable() then scheduler.pass(task) end
+  finish(task, results)
 end
 
+local function is_inline(task) return task.parent and task.parent.co == task.co end
+
 -- Ends a task whose error struck outside its function, for example because no memory was left.
-function end_hard(task, message)
+function scheduler.on_crash(task, message)
   task.status, task.error = note_overrun(task) and "cancelled" or "failed", message
   task.traceback = debug.traceback(task.co, tostring(message))
   cancel_children(task)
   tell_end(task)
-  if task.parent and task.parent.co == task.co then end_hard(task.parent, message) end
+  if is_inline(task) then scheduler.on_crash(task.parent, message) end
+end
+
+-- The coroutine is closed, so the tasks that shared it wait for their children in a new one.
+function scheduler.on_closed(task, is_clean, raised)
+  local tasks <const> = { task }
+  while is_inline(tasks[#tasks]) do tasks[#tasks + 1] = tasks[#tasks].parent end
+  local outcome <const> = (is_clean or raised == CANCELED) and { cancelled = true } or { message = raised }
+  local co <const> = coroutine.create(function()
+    for i, ending in ipairs(tasks) do
+      state.current = ending
+      cancel_children(ending)
+      finish(ending, { false, i == #tasks and outcome or { cancelled = true } })
+    end
+  end)
+  for _, ending in ipairs(tasks) do ending.co = co end
+  scheduler.start(task)
 end
 
 local function inherit_abort(ended)
-  if current and ended.status == "failed" and core.abort_caller(ended.aborted) then current.aborted = ended.aborted end
+  local task <const> = state.current
+  if task and ended.status == "failed" and core.abort_caller(ended.aborted) then task.aborted = ended.aborted end
 end
 
 local function create(parent, guard, co)
-  local task = setmetatable(
-    { status = "running", parent = parent, guard = guard, children = {}, on_end = {}, shields = 0 }, Task)
-  task.belongs_to, task.co = parent, co
-  if parent then parent.children[#parent.children + 1], task.span = task, parent.span end
+  local task <const> = setmetatable({
+    status = "running", parent = parent, guard = guard, children = {}, on_end = {}, shields = 0, belongs_to = parent,
+    co = co, position = parent and #parent.children + 1,
+  }, Task)
+  if parent then parent.children[task.position], task.span, task.shielded_by = task, parent.span, parent.shield_id end
   return task
 end
 
 local function new(parent, guard, fn, ...)
   local task = create(parent, guard, coroutine.create(body))
   task.started_ms = loop.now_ms()
-  schedule(task, task, fn, ...)
+  scheduler.start(task, task, fn, ...)
   return parent and task or belongings.track(task)
 end
 
@@ -270,6 +230,7 @@ end
 function M.spawn(fn, ...)
   local parent = running_task()
   check_cancelled(parent)
+  if parent.cannot_wait then scheduler.refuse_wait() end -- It could not wait for the child.
   return new(parent, parent.guard, fn, ...)
 end
 
@@ -282,10 +243,9 @@ function M.try(fn, ...)
   local parent = running_task()
   check_cancelled(parent)
   local child = create(parent, parent.guard, parent.co) -- Sharing the coroutine keeps this cheap for every message.
-  if parent.shields > 0 then forget_child(parent, child) end -- Inside shield(), a cancellation must not reach it.
-  child.joined, current = true, child
+  child.joined, child.cannot_wait, state.current = true, not coroutine.isyieldable(), child
   body(child, fn, ...)
-  current = parent
+  state.current = parent
   if child.aborted then inherit_abort(child) end
   if child.status ~= "failed" then check_cancelled(parent) end -- A cancellation must not hide an error.
   return child
@@ -333,11 +293,8 @@ end
 function Task:cancel(reason)
   if self.status ~= "running" or self.cancelled then return end
   self.cancelled = reason or "ECANCELED"
-  for _, child in ipairs({ table.unpack(self.children) }) do child:cancel(reason) end
-  if self.shields > 0 or not self.token then return end
-  if self.on_cancel then self.on_cancel() end
-  self.on_cancel = nil
-  wake(self, self.token)
+  cancel_children(self, reason)
+  if self.shields == 0 then scheduler.interrupt(self) end
 end
 
 --- An alias of `task:cancel()`.
@@ -355,15 +312,32 @@ function Task:result()
   return table.unpack(self.results, 1, self.results.n)
 end
 
+-- If the joiner is cancelled alone, nobody waits for the task any longer, so its error must be reported.
+local Join <const> = {
+  __close = function(join)
+    local task <const> = join.task
+    if task.status ~= "running" or task.cancelled then return end
+    task.joiners = task.joiners - 1
+    for i = #task.on_end, 1, -1 do
+      if task.on_end[i] == join.callback then return table.remove(task.on_end, i) end
+    end
+  end,
+}
+
+local function start_join(join, callback)
+  join.callback = callback
+  table.insert(join.task.on_end, callback)
+  return true
+end
+
 --- Waits until the task has finished, and returns the same results as task:result().
 ---@return any ... the results of the task's function
 function Task:join()
-  self.joined = true
   if self.status == "running" then
-    M.await(function(callback)
-      self.on_end[#self.on_end + 1] = callback
-      return true
-    end)
+    waiting_task()
+    self.joiners = (self.joiners or 0) + 1
+    local join <close> = setmetatable({ task = self }, Join)
+    scheduler.await(start_join, join)
   end
   if self.aborted then inherit_abort(self) end
   return self:result()
@@ -374,8 +348,10 @@ end
 ---@param fn fun(...): ... The function to run. It receives the remaining arguments (`...`).
 ---@return any ... the results of `fn`
 function M.deadline(limit, fn, ...)
+  local ms <const> = text.duration_ms(limit)
+  waiting_task()
   local child = M.spawn(fn, ...)
-  child.on_end[1] = loop.after(text.duration_ms(limit), function() child:cancel("ETIMEDOUT") end)
+  child.on_end[1] = loop.after(ms, function() child:cancel("ETIMEDOUT") end)
   return child:join()
 end
 
@@ -384,16 +360,20 @@ end
 ---@return any ... the results of `fn`
 function M.shield(fn, ...)
   local task = running_task()
-  task.shields = task.shields + 1
+  task.shields, task.shield_id = task.shields + 1, task.shield_id or {}
   local results = table.pack(pcall(fn, ...))
   task.shields = task.shields - 1
+  if task.shields == 0 then
+    task.shield_id = nil
+    if task.cancelled then cancel_children(task, task.cancelled) end
+  end
   if not results[1] then error(results[2], 0) end
   return table.unpack(results, 2, results.n)
 end
 
 --- Returns the running task, or nil outside a task.
 ---@return myco.task?
-function M.current() return current end
+function M.current() return state.current end
 
 belongings.running_task = M.current
 

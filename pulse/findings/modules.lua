@@ -1,5 +1,7 @@
 -- Rules of `pulse doctor` for scripts and modules.
 
+local sorted_keys <const> = require "mycorrizal.util.sorted_keys"
+
 ---@type pulse.rules
 local M <const> = { node = {}, cluster = {} }
 
@@ -25,8 +27,16 @@ function M.node.script_not_reloaded(report, node)
   for _, module in ipairs(node.checkup and node.checkup.failing_modules or {}) do
     if module.reload_error then
       report("warning", ("the script %s could not be reloaded, so its changes are not active: %s")
-        :format(module.name, module.reload_error), remedy(module))
+        :format(module.name, module.reload_error), remedy(module) .. ". Do not restart the node before that")
     end
+  end
+end
+
+function M.node.leader_work_failed(report, node)
+  local reasons <const> = node.checkup and node.checkup.failing_leaders or {}
+  for _, election in ipairs(sorted_keys(reasons)) do
+    report("warning", ("the work of the leader of %s has failed: %s"):format(election, reasons[election]),
+      "correct the function on_gained, which the node runs again for as long as it leads")
   end
 end
 

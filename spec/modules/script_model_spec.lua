@@ -1,11 +1,13 @@
--- Deploys random good and bad versions of a script while two nodes send it requests, jobs and stream messages. Only one
--- run may be active at a time, all work must be done exactly once, and nothing may stay open.
+-- Deploys random good and bad versions of a script while two nodes send it requests, jobs, stream messages and
+-- changes of keys. Only one run may be active at a time, all work must be done exactly once, each kind of handler must
+-- keep each kind of resource that it opens, and nothing may stay open.
 -- SCRIPT_MODEL_SEEDS="2 3" selects other seeds.
 
 local client <const> = require "pulse.client"
 local cluster <const> = require "spec.support.cluster"
 local helper <const> = require "spec.support.helper"
 local http <const> = require "mycorrizal.io.http"
+local socket <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 
 local FAULTS <const> = {
@@ -17,7 +19,7 @@ local FAILS_TO_START <const> = { start = true, start_later = true, start_returns
 -- Each activity of a run publishes a line to "log". Some resources are opened only by handlers, timers and tasks.
 local SCRIPT <const> = [[
 local task, loop = require "mycorrizal.task", require "mycorrizal.io.loop"
-local version, fault, closes_itself, address, marker = %d, %q, %s, %q, %q
+local version, fault, closes_itself, address, marker, echo = %d, %q, %s, %q, %q, %q
 local on_tick
 task.start(function()
   while true do
@@ -30,11 +32,26 @@ return { start_timeout = fault == "hang" and "300ms" or nil, start = function(no
   assert(node:ready())
   local run = ("%%d/%%f"):format(version, loop.now_ms())
   local function log(what, id) node.cytoplasm:publish("log", { run = run, version = version, what = what, id = id }) end
-  local function slowly(what)
+  local function use_resources(id)
+    local keys, name = assert(node.mycel:septum "cache"), "own." .. id
+    local lock <close> = assert(node.nodosum:lock(name))
+    local subscription <close> = assert(node.cytoplasm:subscribe(name, function() return true end))
+    local connection <close> = assert(require("mycorrizal.io.socket").connect(echo))
+    local seen, timer = 0, require("luv").new_timer()
+    local watch <close> = assert(keys:watch(name, function() seen = seen + 1 end))
+    timer:start(10, 0, function() seen = seen + 1 timer:close() end)
+    loop.after(10, function() seen = seen + 1 end)
+    task.start(function() task.sleep "10ms" assert(keys:put(name, "")) end)
+    repeat task.sleep "2ms" until seen == 3
+    assert(connection:write "x" and connection:read() == "x" and node.cytoplasm:request(name, "") and lock.held)
+  end
+  local function slowly(what, uses_resources)
     return function(item)
-      log(what, item.data)
+      local id = item.data or item.value
+      log(what, id)
       task.sleep "3ms"
-      return item.data
+      if uses_resources and not pcall(use_resources, id) then log("lost resource", id) end
+      return id
     end
   end
   local function tick(what)
@@ -49,7 +66,7 @@ return { start_timeout = fault == "hang" and "300ms" or nil, start = function(no
     assert(node.cytoplasm:subscribe("plain", slowly "request")),
     assert(node.cytoplasm:subscribe("grouped", slowly "request", { queue = "app", waiting = version << 20 })),
     assert(node.cytoplasm:subscribe("nested", function(msg) return node.cytoplasm:request("plain", msg.data) end)),
-    assert(node.jobs:work("jobs", slowly "job")),
+    assert(node.jobs:work("jobs", slowly("job", true))),
     assert(node.nodosum:campaign("app", { on_gained = function()
       task.start(tick, "task of a leader")
       tick "leader"
@@ -59,6 +76,10 @@ return { start_timeout = fault == "hang" and "300ms" or nil, start = function(no
     assert(require("mycorrizal.http").serve { listen = address }),
   }
   assert(opened[8]:route("GET", "/", function() return { body = tostring(version) } end))
+  assert(node.cytoplasm:subscribe("busy", slowly("request", true)))
+  assert(node.cytoplasm:subscribe("deferred", function(msg)
+    task.start(function() msg:respond(slowly("request", true)(msg)) end)
+  end))
   if fault == "start" then error "cannot start" end
   assert(node.cytoplasm:subscribe("open", function()
     task.start(tick, "task of a handler")
@@ -72,7 +93,8 @@ return { start_timeout = fault == "hang" and "300ms" or nil, start = function(no
   end
   on_timer()
   assert(node.nodosum:lock("app", { wait = "10s" }))
-  assert(assert(node.cytoplasm:stream "items"):consume("app", slowly "item"))
+  assert(assert(node.cytoplasm:stream "items"):consume("app", slowly("item", true)))
+  assert(assert(node.mycel:septum "changes"):watch("", slowly("change", true)))
   local cache = assert(node.mycel:septum "cache")
   assert(cache:watch("", function() log "watch" end))
   opened[#opened + 1] = assert(cache:loader(function() return 1 end))
@@ -121,16 +143,20 @@ local function start_load(a, b, model)
     end)
   end
   local senders <const>, items <const> = {}, assert(b.cytoplasm:stream "items")
-  for _, node in ipairs { a, b, b } do
-    for _, subject in ipairs { "plain", "grouped", "nested" } do
-      senders[#senders + 1] = repeat_until_done("10ms", function(id)
-        local reply <const>, message <const> = node.cytoplasm:request(subject, id, { timeout = "20s" })
-        if reply ~= id then table.insert(model.violations, ("a request to %s failed: %s"):format(subject, message)) end
-      end)
-    end
+  local changes <const> = assert(b.mycel:septum "changes")
+  local function send_requests(node, subject, pause)
+    senders[#senders + 1] = repeat_until_done(pause, function(id)
+      local reply <const>, message <const> = node.cytoplasm:request(subject, id, { timeout = "20s" })
+      if reply ~= id then table.insert(model.violations, ("a request to %s failed: %s"):format(subject, message)) end
+    end)
   end
-  senders[#senders + 1] = repeat_until_done("30ms", function(id) assert(b.jobs:push("jobs", id, { retries = 0 })) end)
-  senders[#senders + 1] = repeat_until_done("30ms", function(id) assert(items:publish("items", id)) end)
+  for _, node in ipairs { a, b, b } do
+    for _, subject in ipairs { "plain", "grouped", "nested" } do send_requests(node, subject, "10ms") end
+  end
+  for _, subject in ipairs { "busy", "deferred" } do send_requests(b, subject, "100ms") end
+  senders[#senders + 1] = repeat_until_done("200ms", function(id) assert(b.jobs:push("jobs", id, { retries = 0 })) end)
+  senders[#senders + 1] = repeat_until_done("200ms", function(id) assert(items:publish("items", id)) end)
+  senders[#senders + 1] = repeat_until_done("200ms", function(id) assert(changes:put("key", id)) end)
   return senders
 end
 
@@ -140,6 +166,7 @@ local function record(model, line)
   if line.run ~= model.run then
     table.insert(model.violations, ("%s of run %s during run %s"):format(line.what, line.run, model.run))
   end
+  if line.what == "lost resource" then table.insert(model.violations, "a handler lost a resource") end
   if not line.id then return end
   if model.handled[line.id] and line.what ~= "item" then table.insert(model.violations, "a repeated " .. line.what) end
   model.handled[line.id] = true
@@ -157,11 +184,19 @@ for seed in (os.getenv "SCRIPT_MODEL_SEEDS" or "1"):gmatch "%d+" do
     local folder <const> = helper.new_folder()
     local _ <close> = setmetatable({}, { __close = function() helper.remove(folder) end })
     local address <const>, path <const> = "127.0.0.1:" .. cluster.free_ports(1)[1], folder .. "/app.lua"
+    local echo <const> = assert(socket.listen("127.0.0.1:0", function(stream)
+      task.start(function()
+        local _ <close> = stream
+        stream:send(stream:read() or "")
+        stream:read()
+      end)
+    end))
+    local _ <close> = setmetatable({}, { __close = function() echo:close() end })
     local function deploy(source) assert(os.rename(helper.write(path .. ".new", source), path)) end
     local function deploy_version(version, fault)
       local marker <const> = helper.write(("%s/marker%d"):format(folder, version), "")
       deploy(fault == "syntax" and "return {"
-        or SCRIPT:format(version, fault, choices[version].closes, address, marker))
+        or SCRIPT:format(version, fault, choices[version].closes, address, marker, echo.address))
     end
     local EMPTY <const> = "return { start = function() return { stop = function() end } end }"
     deploy(EMPTY)
@@ -170,6 +205,7 @@ for seed in (os.getenv "SCRIPT_MODEL_SEEDS" or "1"):gmatch "%d+" do
     })
     local b <close> = helper.open_node(folder, { name = "b", data = folder .. "/b", lease = "5s", join = a.listen })
     assert(a.mycel:septum("cache", { kind = "cache", hyphae = 1 }))
+    assert(a.mycel:septum("changes", { kind = "durable", hyphae = 1 }))
     assert(a.cytoplasm:stream("items", {}))
     local model <const> = { violations = {}, handled = {}, sent = 0, starts = 0, begun = 0 }
     local _ <close> = assert(a.cytoplasm:subscribe("log", function(msg) record(model, msg.data) end))

@@ -84,7 +84,7 @@ describe("a script", function()
     reload("if not state.has_second then " .. add "/second" .. "state.has_second = true end", "return state")
     write(add "/new" .. "error 'boom'", "return state")
     await "node.modules.app.reload_error ~= nil"
-    reload(add "/new" .. "assert(not state:route('GET', '/first', print) and not state:route('GET', '/second', print))")
+    reload(add "/new" .. "assert(not state:route('GET', '/new', print))")
     await "node.modules.app.reload_error == nil"
   end)
 

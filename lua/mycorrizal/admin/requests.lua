@@ -124,6 +124,7 @@ function M.checkup(context)
   reply.discovery = context.node:inspect("discovery")
   reply.inactive_policies = configured.list_unapplied(context.node)
   reply.failing_modules = require("mycorrizal.modules").list_failing(context.node)
+  reply.failing_leaders = require("mycorrizal.nodosum.leader_work").list_failing(context.node)
   reply.topics_policy = context.node:inspect("topics_policy")
   reply.access_unsaid = context.node.access:is_unsaid()
   return reply

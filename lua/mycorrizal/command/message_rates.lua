@@ -30,7 +30,7 @@ function Rates:add(msg)
     self.rows[subject] = row
   end
   row.messages = row.messages + 1
-  row.bytes = row.bytes + #(value.encode(msg.data) or "")
+  row.bytes = row.bytes + #(value.encode_message(msg.data) or "")
 end
 
 local function tell(self)

@@ -2,9 +2,11 @@
 
 local compat <const> = require "mycorrizal.compat"
 local core <const> = require "mycorrizal.core"
+local deferred_replies <const> = require "mycorrizal.cytoplasm.deferred_replies"
 local fence <const> = require "mycorrizal.nodosum.fence"
 local known <const> = require "mycorrizal.util.unknown_options"
 local later <const> = require "mycorrizal.cytoplasm.scheduling"
+local scheduler <const> = require "mycorrizal.util.scheduler"
 local session_resources <const> = require "mycorrizal.util.session_resources"
 local subscription <const> = require "mycorrizal.cytoplasm.subscription"
 local task <const> = require "mycorrizal.task"
@@ -13,6 +15,8 @@ local traces <const> = require "mycorrizal.traces"
 local value <const> = require "mycorrizal.util.value"
 
 local M <const> = {}
+
+local unanswered <const> = deferred_replies.by_subject
 
 local check_publish <const> = known("publish", { "reply", "fence", "id", "headers", "delay", "at" }, { "timeout" }, {})
 local check_request <const> = known("a request", { "headers" }, { "timeout", "count" })
@@ -74,6 +78,7 @@ local REASON_SIZE_MAX <const> = 255
 ---@private
 function Message:respond_failure(reason, code)
   if self.responded then return true end
+  unanswered[self.reply] = nil
   reason = reason:sub(1, REASON_SIZE_MAX)
   -- The requester is a node: request_reply.c in the core reads this format.
   if self.reply:find "^_inbox%.%x+%.%d+$" then
@@ -136,7 +141,7 @@ end
 ---@return string? code
 function Cytoplasm:publish(subject, item, options)
   check_publish(options)
-  local bytes, message, code = value.encode(item)
+  local bytes, message, code = value.encode_message(item)
   if not bytes then return nil, message, code end
   if options and (options.delay or options.at) then
     if options.reply or options.headers and next(options.headers) then
@@ -145,6 +150,7 @@ function Cytoplasm:publish(subject, item, options)
     end
     return self:publish_delayed(subject, bytes, options)
   end
+  if unanswered[subject] then unanswered[subject] = nil end
   local name, epoch = fence.of(options)
   local reply, id, headers = options and options.reply, options and options.id, options and options.headers
   local traced, begun = self.node.traces.on, nil
@@ -153,7 +159,7 @@ function Cytoplasm:publish(subject, item, options)
   local done
   done, message, code = core.publish(self.node.handle, subject, bytes, reply, name, epoch, id, headers)
   local waits = code == "EFULL" or code == "EBUSY" -- there is no room yet, or a stream keeps it first
-  if not done and waits and task.current() then
+  if not done and waits and scheduler.can_wait() then
     return traces.record_outcome(
       span, task.await(core.publish_async, self.node.handle, subject, bytes, reply, name, epoch, id, headers))
   end
@@ -179,7 +185,7 @@ end
 ---@return string? code
 function Cytoplasm:gather(subject, item, options)
   check_request(options)
-  local bytes, message, code = value.encode(item)
+  local bytes, message, code = value.encode_message(item)
   if not bytes then return nil, message, code end
   local answers, headers = {}, options and options.headers
   local traced, begun = self.node.traces.on, nil

@@ -97,7 +97,7 @@ Schedule.remove = change("cancel")
 ---@return string? message
 ---@return string? code
 function M.define_schedule(node, fields, options)
-  local bytes, message, code = value.encode(options.data == nil and "" or options.data)
+  local bytes, message, code = value.encode_message(options.data == nil and "" or options.data)
   if not bytes then return nil, message, code end
   fields.verb, fields.data, fields.missed = "cron", bytes, options.missed
   fields.shown, fields.epoch = fence.of(options)

@@ -3,8 +3,10 @@
 
 local belongings <const> = require "mycorrizal.util.session_resources"
 local core <const> = require "mycorrizal.core"
+local deferred_replies <const> = require "mycorrizal.cytoplasm.deferred_replies"
 local handlers <const> = require "mycorrizal.util.handler"
 local known <const> = require "mycorrizal.util.unknown_options"
+local scheduler <const> = require "mycorrizal.util.scheduler"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 
@@ -41,6 +43,7 @@ local SLOW <const> = { block = 1, drop_oldest = 2, drop_newest = 3, disconnect =
 local function compute_reply(handler, request)
   local reply <const>, message <const>, code <const> = handler(request)
   if reply ~= nil then return reply end
+  if message == nil and not request.responded then deferred_replies.add(request) end
   return nil, message, code
 end
 
@@ -233,8 +236,10 @@ function Subscription:drain(options)
   if self.feed and is_handed_over(self) then self:unsubscribe() end -- The reload has drained it.
   if not self.feed then return true end
   if self.is_draining then return nil, ("cannot drain the %s: it is already draining"):format(self), "EBUSY" end
+  local must_wait <const> = not is_in_handler(self)
+  if must_wait and not scheduler.running_task().cancelled then scheduler.waiting_task() end
   self.is_draining = true
-  if not is_in_handler(self) then return drain(self, timeout_ms) end
+  if must_wait then return drain(self, timeout_ms) end
   handlers.start(self, handlers.notify, self, drain, self, timeout_ms)
   return true
 end

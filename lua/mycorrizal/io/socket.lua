@@ -22,7 +22,7 @@ local M <const> = {}
 ---@field private held boolean? until others gave room
 ---@field private room myco.io.read_budget? that it shares with others
 ---@field private taken integer bytes that its reader has
-local Stream <const> = {}
+local Stream <const> = { closes_last = true }
 Stream.__index = Stream
 
 local UNREAD_MAX <const> = 1 << 20 -- then reading pauses until somebody took it

@@ -85,7 +85,7 @@ end
 ---@return string|boolean|nil pushed whether the job was added, or the error message
 ---@return string? code
 function Jobs:push(queue, data, options)
-  local bytes, message, code = value.encode(data == nil and "" or data)
+  local bytes, message, code = value.encode_message(data == nil and "" or data)
   if not bytes then return nil, message, code end
   options = options or {}
   check_push(options)

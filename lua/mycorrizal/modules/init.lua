@@ -39,10 +39,19 @@ local function split_item(item)
   return item[1], given
 end
 
+local function is_same_code(a, b)
+  local real_path <const> = require("mycorrizal.io.file").real_path
+  return real_path(a.kind.file or a.path) == real_path(b.kind.file or b.path)
+end
+
 -- The command line repeats by name alone what the configuration names with options.
 local function add(entries, version, owner, given)
   local kind <const> = version.kind
   local before = entries[kind.name]
+  if before and not is_same_code(before.version, version) then
+    return nil, ("%s and %s both have the name %s: rename one of them"):format(
+      before.version.word, version.word, kind.name), "EINVAL"
+  end
   if before then retirement.close_owner(next(given) == nil and owner or before.owner) end
   if before and next(given) == nil then return true end
   if before and next(before.given) ~= nil then

@@ -1,17 +1,13 @@
 -- A module: a folder with an init.lua that describes itself. Or a script of the application: one file that returns the
 -- same, may leave out name and doc, and is loaded anew when it changes (mycorrizal.modules).
 --
---     find the folder -> load init.lua, which sees mycorrizal.* and its own files
+--     find the folder -> load init.lua in an environment of its own (environment.lua)
 --                     -> check what it returns -> check the options that it is given
---
--- The fence around a module's globals is against accidents, not against malice.
 
-local core <const> = require "mycorrizal.core"
+local environment <const> = require "mycorrizal.modules.environment"
 local files <const> = require "mycorrizal.io.directory"
 local library <const> = require "mycorrizal.library_files"
-local own_libraries <const> = require "mycorrizal.util.own_libraries"
 local paths <const> = require "mycorrizal.io.path"
-local session_resources <const> = require "mycorrizal.util.session_resources"
 local sorted_keys <const> = require "mycorrizal.util.sorted_keys"
 local text <const> = require "mycorrizal.text"
 
@@ -78,84 +74,6 @@ local function find(word)
   return nil
 end
 
--- ── What a module sees ──
-
-local GLOBALS <const> = {
-  "assert", "error", "getmetatable", "ipairs", "next", "pairs", "pcall", "rawequal", "rawget", "rawlen", "rawset",
-  "select", "setmetatable", "tonumber", "tostring", "type", "xpcall", "_VERSION",
-  "coroutine", "io", "math", "string", "table", "utf8",
-}
-
--- Its own files; those of a group also see each other's: connectors.postgres-changes speaks to a server as
--- connectors.postgres does.
-local function find_own(name, folder, wanted, is_script)
-  if is_script and wanted:sub(1, #name + 1) == name .. "." then -- A file that is missing is watched too.
-    return ("%s/%s.lua"):format(folder, wanted:sub(#name + 2):gsub("%.", "/"))
-  end
-  local group = name:match("^(.+%.)[^.]+$")
-  if group and wanted:sub(1, #group) == group then
-    return package.searchpath(wanted:sub(#group + 1), folder .. "/../?.lua")
-  end
-  return wanted:sub(1, #name + 1) == name .. "." and package.searchpath(wanted:sub(#name + 2), folder .. "/?.lua")
-end
-
--- A script keeps the code of its files, so that its version can be loaded again after the files have changed.
-local function compile(path, env, version)
-  local saved <const> = version and version.files
-  if not saved then return loadfile(path, "t", env) end
-  if saved[path] then return load(saved[path], path, "b", env) end
-  if version.on_file then version.on_file(path) end
-  local chunk <const>, message <const> = loadfile(path, "t", env)
-  saved[path] = chunk and string.dump(chunk) or false
-  return chunk, message
-end
-
-local function execute(version, chunk, ...)
-  local opened_count <const> = session_resources.opened_count()
-  local result <const> = chunk(...)
-  if version and session_resources.opened_count() > opened_count then version.opens_at_load = true end
-  return result
-end
-
-local function new_require(name, folder, env, version)
-  local loaded = {}
-  return function(wanted)
-    if version and wanted == "mycorrizal.io.loop" then return (require "mycorrizal.modules.owned_timers") end
-    if wanted == "mycorrizal" or wanted:find("^mycorrizal%.") then return require(wanted) end
-    local path = find_own(name, folder, wanted, version and version.files)
-    if not path then
-      error(("cannot require '%s': a module can load only the library (mycorrizal.*) and its own files (%s.*)")
-        :format(wanted, name), 2)
-    end
-    if loaded[wanted] == nil then
-      local value = execute(version, assert(compile(path, env, version)), wanted, path)
-      loaded[wanted] = value == nil and true or value
-    end
-    return loaded[wanted]
-  end
-end
-
-local function new_print(name)
-  return function(...)
-    local parts = {}
-    for i = 1, select("#", ...) do parts[i] = tostring((select(i, ...))) end
-    core.print(name, table.concat(parts, " "))
-  end
-end
-
--- Globals that a module assigns stay its own; print() writes into the node's log, or else to standard error.
-local function new_env(name, folder, version)
-  local env = { print = new_print(name) }
-  for _, global in ipairs(GLOBALS) do env[global] = _G[global] end
-  own_libraries(env)
-  local function exit() error("a module must not exit the process, because that would stop the node", 2) end
-  env.os = setmetatable({ exit = exit }, { __index = os })
-  env.load = function(chunk, title, mode, own) return load(chunk, title, mode, own or env) end
-  env.require = new_require(name, folder, env, version)
-  env._G = env
-  return env
-end
-
 -- ── Checking ──
 
 local TYPES <const> = { string = true, number = true, integer = true, boolean = true }
@@ -218,9 +136,10 @@ end
 
 -- What the file of a module returns, as it is; nil, message, code.
 local function run(folder, name, script, version)
-  local chunk, message = compile(script or folder .. "/init.lua", new_env(name, folder, version), version)
+  local env <const> = environment.new(name, folder, version)
+  local chunk, message = environment.compile(script or folder .. "/init.lua", env, version)
   if not chunk then return nil, ("module %s: %s"):format(name, message), "ELUA" end
-  local ok, returned = xpcall(execute, script and debug.traceback or tostring, version, chunk)
+  local ok, returned = xpcall(environment.execute, script and debug.traceback or tostring, version, chunk)
   if not ok then return nil, ("module %s: %s"):format(name, tostring(returned)), "EINVAL" end
   return returned
 end
@@ -248,7 +167,7 @@ end
 ---@return any
 function M.load_file(word, file)
   local folder <const> = find(word) or error(("the module %s is not installed"):format(word), 2)
-  return new_env(word, folder).require(word .. "." .. file)
+  return environment.new(word, folder).require(word .. "." .. file)
 end
 
 --- The names of what is in a group.

@@ -1,5 +1,7 @@
 -- Ends one run of a script or module: lets it finish its work, calls its stop(), and closes what it owns.
 
+local cooldown <const> = require "mycorrizal.util.cooldown"
+local deferred_replies <const> = require "mycorrizal.cytoplasm.deferred_replies"
 local handovers <const> = require "mycorrizal.cytoplasm.handover"
 local loop <const> = require "mycorrizal.io.loop"
 local session_resources <const> = require "mycorrizal.util.session_resources"
@@ -7,7 +9,7 @@ local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
---- The longest wait for jobs and stream messages in progress, and then again for queued messages.
+--- The longest wait for jobs and stream messages in progress, then for queued messages, and then for watches.
 M.DRAIN_MS = 3000
 
 local STOP_LIMIT <const> = "1s"
@@ -39,18 +41,23 @@ function M.stop(running, run)
   return (run.stopping:join())
 end
 
--- Returns the owners' workers and consumers, and their subscriptions. Those of a running job are left to that job.
+-- Returns the owners' workers and consumers, their subscriptions and their watches, except those that a call is using.
 local function sources_of_work(...)
-  local workers <const>, subscriptions <const> = {}, {}
+  local workers <const>, subscriptions <const>, watches <const> = {}, {}, {}
   for _, owner in ipairs { ... } do
     for _, object in ipairs(session_resources.list(owner)) do
-      if object.is_busy and not session_resources.is_in_use(object, false) then
+      if object.is_busy and not session_resources.user_of(object) then
         object.opened_by = nil
-        table.insert(object.feed and subscriptions or workers, object)
+        table.insert(object.feed and subscriptions or object.pauses_last and watches or workers, object)
       end
     end
   end
-  return workers, subscriptions
+  return workers, subscriptions, watches
+end
+
+local function pause_all(objects)
+  for _, object in ipairs(objects) do object:pause() end
+  return objects
 end
 
 local function wait_until_idle(objects)
@@ -75,33 +82,44 @@ end
 --- Keeps a run that has not started from taking any more work. It does not wait.
 ---@param running myco.supervised_module
 ---@param run myco.module_run
----@return table[] suspended its workers, consumers and subscriptions
+---@return table[] suspended its workers, consumers, watches and subscriptions
 function M.suspend(running, run)
-  local workers <const>, subscriptions <const> = sources_of_work(run.owner)
-  for _, worker in ipairs(workers) do worker:pause() end
+  local workers <const>, subscriptions <const>, watches <const> = sources_of_work(run.owner)
+  pause_all(table.move(watches, 1, #watches, #workers + 1, workers))
   begin_handover(running, run):pause(subscriptions, false)
   return table.move(subscriptions, 1, #subscriptions, #workers + 1, workers)
 end
 
--- Subscriptions pause last, because jobs may send requests to them.
+-- Jobs may send requests to the subscriptions, and any handler may wait for what a watch does.
 local function drain(running, run)
-  local workers <const> = sources_of_work(run.owner, running.state_owner)
-  for _, worker in ipairs(workers) do worker:pause() end
-  wait_until_idle(workers)
+  wait_until_idle(pause_all((sources_of_work(run.owner, running.state_owner))))
   local _, subscriptions <const> = sources_of_work(run.owner, running.state_owner)
   running.state_owner.handover = begin_handover(running, run)
   running.handover:pause(subscriptions, not run.blocks_loop)
-  wait_until_idle(subscriptions)
+  local replies <const> = { is_busy = function() return deferred_replies.are_expected(run.owner) end }
+  wait_until_idle(table.move(subscriptions, 1, #subscriptions, 2, { replies }))
+  wait_until_idle(pause_all(select(3, sources_of_work(run.owner, running.state_owner))))
+end
+
+-- The script's code is paused meanwhile, because a table that changes during a traversal can hide entries from it.
+local function search_state(running, run)
+  if running.state == nil then return function() return false end end
+  local _ <close>, search <const> = cooldown.pause(run.owner), require "mycorrizal.modules.state_resources"
+  local _ <close> = cooldown.pause(running.state_owner)
+  return search(running.state, running.node, run.version)
 end
 
 -- The resources in the state get an owner that outlasts the runs, so that a failed start does not close them.
 local function keep_state_resources(running, run)
-  local is_kept <const> = running.state == nil and {}
-    or require "mycorrizal.modules.state_resources"(running.state, running.node, run.version.path)
+  local is_reachable <const> = search_state(running, run)
+  local function is_kept(object)
+    local user <const> = session_resources.user_of(object)
+    return object ~= run.task and (is_reachable(object.luv_handle or object) or user and is_reachable(user))
+  end
   for _, owner in ipairs { running.state_owner, run.owner } do
     for _, object in ipairs(session_resources.list(owner)) do
-      local new_owner <const> = is_kept[object] and object ~= run.task and running.state_owner or run.owner
-      if object.belongs_to == owner and new_owner ~= owner then session_resources.move(object, new_owner) end
+      local new_owner <const> = is_kept(object) and running.state_owner or run.owner
+      if object.belongs_to == owner and new_owner ~= owner then session_resources.transfer(object, new_owner) end
     end
   end
   for _, object in ipairs(session_resources.list(running.state_owner)) do

@@ -1,23 +1,51 @@
--- Finds the resources that are reachable from the state that a script's stop() returns: through tables, the upvalues
--- of the script's functions, and the variables of its tasks. The search never passes through the node, the library or
--- the script's globals, from which everything is reachable.
+-- Finds what is reachable from the state that a script's stop() returns: through tables, the upvalues of the script's
+-- functions, and the variables of its tasks. The search never passes through the node, the library or the script's
+-- globals, from which everything is reachable.
+--
+-- The state may fill the Lua state's memory. So the search marks addresses in a bitmap, keeps its queue in small
+-- blocks, and visits a large table in parts.
 
+local core <const> = require "mycorrizal.core"
 local session_resources <const> = require "mycorrizal.util.session_resources"
 local task <const> = require "mycorrizal.task"
 
 local OWNERSHIP_FIELDS <const> = { belongs_to = true, opened_by = true, handover = true }
+local HAS_IDENTITY <const> = { table = true, ["function"] = true, userdata = true }
 local VALUES_PER_TURN <const> = 20000
+local BLOCK_LENGTH <const> = 1024
+
+-- No two objects start within the same 32 bytes.
+local function locate_bit(value)
+  local position <const> = core.address(value) >> 5
+  return position >> 6, 1 << (position & 63)
+end
+
+-- Returns whether the value was not marked before.
+local function mark(search, value)
+  local index <const>, bit <const> = locate_bit(value)
+  local word <const> = search.marks[index] or 0
+  search.marks[index] = word | bit
+  return word & bit == 0
+end
+
+local function enqueue(search, item)
+  local block = search.last_block
+  if #block == BLOCK_LENGTH then
+    block.next = {}
+    block, search.last_block = block.next, block.next
+  end
+  block[#block + 1] = item
+end
+
+local function add(search, value)
+  if HAS_IDENTITY[type(value)] and mark(search, value) then enqueue(search, value) end
+end
 
 local function is_task(value) return session_resources.is_resource(value) and rawget(value, "co") ~= nil end
 
 local function is_script_function(search, fn)
-  return debug.getinfo(fn, "S").source:find("@" .. search.path, 1, true) == 1
-end
-
-local function add(search, value)
-  search.count = search.count + 1
-  if search.seen[value] or type(value) ~= "table" and type(value) ~= "function" then return end
-  search.seen[value], search.pending[#search.pending + 1] = true, value
+  local path <const> = debug.getinfo(fn, "S").source:match "^@(.*)" or ""
+  return path:find(search.version.path, 1, true) == 1 or (search.version.files or {})[path] ~= nil
 end
 
 -- A function of the library, such as an iterator, can stand for a resource.
@@ -47,33 +75,65 @@ local function add_variables(search, running)
   end
 end
 
-local function add_contents(search, value)
-  if type(value) == "function" then return add_upvalues(search, value) end
-  if is_task(value) then return add_variables(search, value) end
-  local is_resource <const> = session_resources.is_resource(value)
-  for key, item in next, value do
-    add(search, key)
-    if not (is_resource and OWNERSHIP_FIELDS[key]) then add(search, item) end
+-- The rest of a large table: { table, last visited key }.
+local Remainder <const> = {}
+
+local function add_entries(search, container, after)
+  local is_resource <const> = rawget(container, "belongs_to") ~= nil
+  local count = 0
+  for key, item in next, container, after do
+    if HAS_IDENTITY[type(key)] then add(search, key) end
+    if HAS_IDENTITY[type(item)] and not (is_resource and OWNERSHIP_FIELDS[key]) then add(search, item) end
+    count = count + 1
+    if count == BLOCK_LENGTH then
+      enqueue(search, setmetatable({ container, key }, Remainder))
+      break
+    end
   end
+  return count
 end
 
---- Returns a set that includes the reachable resources. Call it in a task.
+-- Returns roughly how many values it has visited.
+local function visit(search, value)
+  if type(value) == "function" then
+    add_upvalues(search, value)
+  elseif type(value) ~= "table" then
+    return 0
+  elseif debug.getmetatable(value) == Remainder then
+    -- A key that a callback has removed meanwhile is invalid, and the traversal then starts again.
+    local ok <const>, count <const> = pcall(add_entries, search, value[1], value[2])
+    return ok and count or add_entries(search, value[1], nil)
+  elseif is_task(value) then
+    add_variables(search, value)
+  else
+    return add_entries(search, value, nil)
+  end
+  return 10
+end
+
+--- Returns a function that tells whether an object is reachable. Call it in a task.
 ---@param state any
 ---@param node myco.node
----@param path string The start of the paths of the script's files.
----@return table<any, true>
-return function(state, node, path)
-  local search <const> = { path = path, seen = { [node] = true }, pending = {}, count = 0 }
+---@param version myco.module_version
+---@return fun(object: any): boolean
+return function(state, node, version)
+  local block, at, count = {}, 1, 0
+  local search <const> = { version = version, marks = {}, last_block = block }
+  mark(search, node)
   for _, shared in ipairs { node, package.loaded } do
-    for _, value in next, shared do search.seen[value] = true end
+    for _, value in next, shared do mark(search, value) end
   end
   add(search, state)
-  while search.pending[1] do
-    add_contents(search, table.remove(search.pending))
-    if search.count >= VALUES_PER_TURN then
-      search.count = 0
+  while block and block[at] do
+    count, at = count + 2 + visit(search, block[at]), at + 1
+    if at > BLOCK_LENGTH then block, at = block.next, 1 end
+    if count >= VALUES_PER_TURN then
+      count = 0
       task.yield()
     end
   end
-  return search.seen
+  return function(object)
+    local index <const>, bit <const> = locate_bit(object)
+    return (search.marks[index] or 0) & bit ~= 0
+  end
 end

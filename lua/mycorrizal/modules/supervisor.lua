@@ -33,6 +33,8 @@ local ERROR_EVENT_BURST <const>, ERROR_EVENT_INTERVAL_MS <const> = 200, 60000
 ---@field path string The start of the paths of its files.
 ---@field files table<string, string|false>? For a script: by path, each required file's compiled code, if it has any.
 ---@field on_file fun(path: string)? Called before a file of a script is read.
+---@field restore_libraries fun()? Undoes what its code has added to the standard libraries.
+---@field owner myco.owner? The owner of its latest run, or of its loading.
 ---@field opens_at_load boolean? One of its files has opened a resource.
 
 ---@class myco.module_run
@@ -61,11 +63,18 @@ local ERROR_EVENT_BURST <const>, ERROR_EVENT_INTERVAL_MS <const> = 200, 60000
 ---@field has_changed boolean?
 ---@field due_ms number? When to restart without a run, to give up a start, or to forget a failure.
 ---@field delays myco.backoff
+---@field awaits_cluster myco.module_version? Its first start has failed before the node was ready.
 ---@field run_error string?
 ---@field reload_error string?
 ---@field error_events_ms number? When the allowance of error events is complete again.
 ---@field supervisor myco.task
 ---@field wake fun()?
+
+local Supervised <const> = {
+  __tostring = function(self)
+    return ("module %s (%s)%s"):format(self.name, self.status, self.error and ": " .. self.error or "")
+  end,
+}
 
 local function wake(self)
   if self.wake then self.wake() end
@@ -93,12 +102,21 @@ local function on_handler_error(self, message)
   emit(self, "error", (message:gsub("\nstack traceback:.*", "")))
 end
 
-local function report_failed_reload(self, message)
+local function report_failed_reload(self, version, message)
+  if version.restore_libraries then version.restore_libraries() end
   core.report(("%s\n%s %s"):format(message, self.name,
     self.proven and "continues to run its previous version" or "has no earlier version to run"))
   self.reload_error = first_line(message):gsub("^module [^:]*: ", "")
   update_error(self)
   emit(self, "reload_failed", self.reload_error)
+end
+
+local function report_failure(self, message, code)
+  core.report(("module %s: %s"):format(self.name, message))
+  self.status, self.run_error = "failed", first_line(message)
+  update_error(self)
+  emit(self, "failed", self.run_error)
+  self.node.report_module_status(self.name, self.run_error, type(code) == "string" and code or nil)
 end
 
 local function fail(self, run, message, code)
@@ -107,12 +125,9 @@ local function fail(self, run, message, code)
   run.has_failed = true
   wake(self)
   if not run.handle or run.blocks_loop then retirement.suspend(self, run) end
-  if run.is_trial and not run.handle then return report_failed_reload(self, line) end
-  core.report(line)
-  self.status, self.run_error = "failed", first_line(message)
-  update_error(self)
-  emit(self, "failed", self.run_error)
-  self.node.report_module_status(self.name, self.run_error, type(code) == "string" and code or nil)
+  if run.is_trial and not run.handle then return report_failed_reload(self, run.version, line) end
+  self.awaits_cluster = not self.proven and not self.node:is_ready() and run.version or nil
+  report_failure(self, message, code)
 end
 
 -- ── Starting ──
@@ -124,6 +139,7 @@ end
 ---@return string? code
 function M.load(version)
   local owner <const> = session_resources.new_owner("module " .. version.word)
+  version.owner = owner
   -- The coroutine makes calls that wait fail during a reload too, as they do when the node starts.
   local kind <const>, message <const>, code <const> =
     session_resources.run_as(owner, coroutine.wrap(loader.load), version.word, version)
@@ -159,7 +175,7 @@ local function restart_after_repeated_aborts(self, owner, message)
 end
 
 local function adopt(self, owner)
-  owner.name, owner.handover = "module " .. self.name, self.handover
+  owner.name, owner.handover, owner.inherited = "module " .. self.name, self.handover, self.state_owner
   owner.on_error = function(message)
     on_handler_error(self, message)
     restart_if_memory_is_full(self, message)
@@ -205,10 +221,11 @@ local function launch(self, version, owner)
     version = version, owner = adopt(self, owner), is_trial = self.proven ~= nil and version ~= self.proven,
   }
   self.run, self.status, self.options = run, "starting", version.options
+  self.awaits_cluster, version.owner = nil, owner
   self.due_ms = run.is_trial and loop.now_ms() + start_limit_ms(self, version) or nil
   emit(self, "starting")
   run.task = session_resources.move(task.start(call_start, self, run), owner)
-  run.task.joined = true -- Its error is reported here.
+  run.task.runs_start, run.task.joined = true, true -- Its error is reported here.
   run.task.on_end[1] = function()
     if run.task.status == "failed" then fail(self, run, run.task.traceback or run.task.error) end
   end
@@ -217,7 +234,7 @@ end
 
 -- A version whose files opened something runs them again, because that was closed with its previous run.
 local function restart(self)
-  local version <const> = self.proven --[[@as myco.module_version]]
+  local version <const> = self.proven or self.awaits_cluster --[[@as myco.module_version]]
   local owner, message, code = session_resources.new_owner(self.name), nil, nil
   if is_memory_error(self.run_error) then version.kind = nil end -- This releases the variables of its files.
   if version.opens_at_load or not version.kind then owner, message, code = M.load(version) end
@@ -257,7 +274,7 @@ local function reload(self)
   if owner then version.options, message = loader.settle(version.kind, self.given) end
   if not owner or not version.options then
     if owner then retirement.close_owner(owner) end
-    return report_failed_reload(self, message)
+    return report_failed_reload(self, version, message)
   end
   self.next_owner = adopt(self, owner)
   retirement.retire(self)
@@ -275,12 +292,17 @@ local function recover(self, run)
   retirement.retire(self)
   local delay_ms <const> = self.proven and (run.is_trial and not run.handle and 0 or self.delays:next())
   self.due_ms = delay_ms and loop.now_ms() + delay_ms
+  if self.awaits_cluster then self.due_ms = loop.now_ms() end
   if not delay_ms then return end_handover(self) end
   if delay_ms > HOLD_MAX_MS then self.handover:refuse_requests() end
 end
 
 local function on_due(self, run)
   self.due_ms = nil
+  if self.awaits_cluster and not self.node:is_ready() then
+    self.due_ms = loop.now_ms() + RESTART_FIRST_MS
+    return
+  end
   if not run then return restart(self) end
   if not run.handle then
     return fail(self, run, ("start() did not return within %s; set start_timeout in the script if it needs longer")
@@ -291,21 +313,35 @@ local function on_due(self, run)
   update_error(self)
 end
 
+local function make_transition(self)
+  local run <const> = self.run
+  if run and run.has_failed then
+    recover(self, run)
+  elseif self.has_changed then
+    reload(self)
+  elseif run and run.handle and self.handover then
+    task.yield() -- Tasks that start() has spawned may subscribe first.
+    if not run.has_failed then end_handover(self) end
+  elseif self.due_ms and loop.now_ms() >= self.due_ms then
+    on_due(self, run)
+  else
+    wait_for_wake(self, self.due_ms and self.due_ms - loop.now_ms())
+  end
+end
+
+-- After an error in a transition, such as a lack of memory, closes what is left, and restarts the last good version.
+local function abandon_transition(self, message)
+  if self.run then retirement.close_owner(self.run.owner) end
+  if self.next_owner then retirement.close_owner(self.next_owner) end
+  self.run, self.next_owner, self.handle = nil, nil, nil
+  self.due_ms = self.proven and loop.now_ms() + self.delays:next()
+  report_failure(self, ("the node could not reload or restart it: %s"):format(message))
+end
+
 local function supervise(self)
   while true do
-    local run <const> = self.run
-    if run and run.has_failed then
-      recover(self, run)
-    elseif self.has_changed then
-      reload(self)
-    elseif run and run.handle and self.handover then
-      task.yield() -- Tasks that start() has spawned may subscribe first.
-      if not run.has_failed then end_handover(self) end
-    elseif self.due_ms and loop.now_ms() >= self.due_ms then
-      on_due(self, run)
-    else
-      wait_for_wake(self, self.due_ms and self.due_ms - loop.now_ms())
-    end
+    local transition <const> = task.try(make_transition, self)
+    if transition.status == "failed" then abandon_transition(self, transition.traceback or transition.error) end
   end
 end
 
@@ -315,12 +351,13 @@ end
 function M.start(node, entry)
   local version <const> = entry.version
   local kind <const> = version.kind
-  local self <const> = {
+  local self <const> = setmetatable({
     name = kind.name, doc = kind.doc, given = entry.given, file = kind.file, loads = 1, order = entry.order,
     node = node, watches = {}, delays = backoff.new(RESTART_FIRST_MS, RESTART_MAX_MS),
-  }
+  }, Supervised)
   self.state_owner, version.options = adopt(self, session_resources.new_owner(kind.name)), entry.options
   node.modules[kind.name] = self
+  self.state_owner.inherited = self.state_owner
   watch_files(self, version)
   launch(self, version, entry.owner)
   self.supervisor = task.start(supervise, self)
@@ -334,6 +371,7 @@ function M.stop(self)
   self.supervisor:cancel()
   unwatch_files(self)
   if self.handover then self.handover.feeds = nil end -- The closing node frees them.
+  self.state_owner.handover = nil
   if run then
     run.is_ending = true
     if run.handle then retirement.stop(self, run) end

@@ -8,6 +8,7 @@ local iterators <const> = require "mycorrizal.util.iterators"
 local known <const> = require "mycorrizal.util.unknown_options"
 local lists <const> = require "mycorrizal.util.list_argument"
 local septum_spec <const> = require "mycorrizal.mycel.septum_spec"
+local scheduler <const> = require "mycorrizal.util.scheduler"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local value <const> = require "mycorrizal.util.value"
@@ -275,7 +276,7 @@ end
 ---@return integer|string? version the key's version, or the error message
 ---@return integer|string? expires_in_ms the key's remaining TTL in milliseconds, or the error code
 function Septum:get_bytes(key, options)
-  if options == nil and at_once < AT_ONCE_MAX and task.current() then
+  if options == nil and task.current() and (at_once < AT_ONCE_MAX or not scheduler.can_wait()) then
     local here, bytes, at_version, expires = core.get_now(self.handle, key)
     if here then
       at_once = at_once + 1

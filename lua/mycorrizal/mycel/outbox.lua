@@ -16,7 +16,7 @@ local check_push_options <const> = unknown_options("tx:push",
 local function raise(message) error(message, (select(2, call_site()))) end
 
 local function encode_or_raise(name, item)
-  local bytes <const>, message <const> = value.encode(item)
+  local bytes <const>, message <const> = value.encode_message(item)
   return bytes or raise(("'%s': %s"):format(name, message))
 end
 

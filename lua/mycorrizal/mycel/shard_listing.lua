@@ -1,6 +1,7 @@
 -- Lists all septa or all shards incrementally. With many septa, building either list at once would block the event loop
 -- for longer than a lease. The result is not a snapshot: it omits a septum that is deleted meanwhile.
 
+local scheduler <const> = require "mycorrizal.util.scheduler"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
@@ -10,7 +11,7 @@ local SEPTUM_COST_IN_ROWS <const> = 25 -- Listing a septum's options takes as lo
 
 --- Lets the event loop run, if the caller is a task.
 function M.yield_to_loop()
-  if task.current() and coroutine.isyieldable() then task.yield() end
+  if scheduler.can_wait() then task.yield() end
 end
 
 ---@param append_rows fun(list: table[], document: table): integer returns the number of rows that the document had

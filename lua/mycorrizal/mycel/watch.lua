@@ -4,6 +4,8 @@ local belongings <const> = require "mycorrizal.util.session_resources"
 local core <const> = require "mycorrizal.core"
 local handlers <const> = require "mycorrizal.util.handler"
 local known <const> = require "mycorrizal.util.unknown_options"
+local loop <const> = require "mycorrizal.io.loop"
+local scheduler <const> = require "mycorrizal.util.scheduler"
 local task <const> = require "mycorrizal.task"
 local value <const> = require "mycorrizal.util.value"
 local wait_for_wake <const> = require "mycorrizal.util.wait_for_wake"
@@ -26,19 +28,30 @@ local TOKEN <const>, ANY_EPOCH <const> = "<I1i8I4i8i8", -1
 ---@field message string? Reason for a "resync" or "end" event.
 ---@field code string? The error code, if the event reports a failure.
 
+--- The watch in C, and the pages that it has passed to Lua. In a reload, it passes to the script's next version.
+---@class myco.watch.source
+---@field package name string Identifies the septum and the prefix.
+---@field package node myco.node
+---@field package held userdata
+---@field package pages table[] At most one of each shard, because none is requested while there is work.
+---@field package watch myco.watch?
+---@field package stop_timer fun()?
+---@field package has_ended boolean?
+
 --- A running watch, as `septum:watch()` returns it.
 ---@class myco.watch
 ---@field prefix string Prefix of the watched keys.
 ---@field private handler fun(event: myco.watch.event)
 ---@field private node myco.node
 ---@field private as_bytes boolean?
----@field private pages table[]
+---@field private source myco.watch.source? It is nil once the watch is closed.
 ---@field private working integer
----@field private held userdata?
+---@field private is_paused boolean?
+---@field private token_requests integer
 ---@field private ready boolean?
 ---@field private failure { message: string, code: string }?
 ---@field private wake fun()?
-local Watch <const> = {}
+local Watch <const> = { pauses_last = true }
 Watch.__index = Watch
 Watch.__tostring = function(self) return ("watch of '%s'"):format(self.prefix) end
 
@@ -53,43 +66,105 @@ local function handle(watch, event)
   handlers.notify(watch, watch.handler, event)
 end
 
-local function work_on(watch, page)
-  local note = said(page)
-  if note then handle(watch, note) end
-  for i, event in ipairs(page) do
-    if not watch.held then return end
-    if event.value and not watch.as_bytes then event.value = value.decode(event.value) end
-    event.rest = #page - i
-    handle(watch, event)
-  end
+-- The page stays in the list until its last event begins, so that the next version of a script finds the rest.
+local function handle_next_event(watch, source)
+  local page <const> = source.pages[1]
+  local at <const> = page.handled or 0
+  page.handled = at + 1
+  if at == #page then table.remove(source.pages, 1) end
+  local event <const> = at == 0 and said(page) or page[at]
+  if not event then return end
+  if event.value and not watch.as_bytes then event.value = value.decode(event.value) end
+  if at > 0 then event.rest = #page - at end
+  handle(watch, event)
 end
 
-local function has_work(watch) return watch.held and #watch.pages > 0 end
+local function has_work(watch)
+  local page <const> = watch.source and watch.source.pages[1]
+  return page ~= nil and (not watch.is_paused or page.handled ~= nil or watch.token_requests > 0)
+end
 
--- Pages wait in a list: at most one of each hypha, since none is asked for while there is work.
 local function work(watch)
+  local source <const> = watch.source
   while has_work(watch) do
-    work_on(watch, table.remove(watch.pages, 1))
-    if watch.held and #watch.pages == 0 then core.watch_more(watch.held) end
+    handle_next_event(watch, source)
+    if watch.source and not source.pages[1] then core.watch_more(source.held) end
   end
 end
 
-local function receive(watch, page)
+local function receive(source, page)
+  local watch <const> = source.watch
+  source.pages[#source.pages + 1] = page
+  source.has_ended = source.has_ended or page.code and page.code ~= "ECOMPACTED"
+  if not watch then return end
   if page.ready or page.code then
-    watch.ready, watch.failure = page.ready, page.code and page.code ~= "ECOMPACTED" and page or nil
+    watch.ready, watch.failure = page.ready, source.has_ended and page or nil
     if watch.wake then watch.wake() end
   end
-  watch.pages[#watch.pages + 1] = page
   task.serve(watch, has_work, work)
 end
 
--- Changes came that no handler has seen: a token would count them as seen.
-local function is_waiting(watch)
-  for _, page in ipairs(watch.pages) do
-    if #page > 0 then return true end
+-- Returns whether a page with changes has not been started. A token would count those changes as seen.
+local function is_waiting(source)
+  for _, page in ipairs(source.pages) do
+    if #page > 0 and not page.handled then return true end
   end
   return false
 end
+
+-- ── Reloading ──
+
+local function remove_parked(parked, source)
+  source.stop_timer()
+  for i = #parked, 1, -1 do
+    if parked[i] == source then table.remove(parked, i) end
+  end
+end
+
+-- Keeps the source for the script's next run, which may open the watch from a task some time after it has started.
+local function park(source, inherited)
+  local parked <const> = inherited.parked_watches or {}
+  inherited.parked_watches, parked[#parked + 1] = parked, source
+  local function expire()
+    if inherited.handover then
+      source.stop_timer = loop.after(belongings.GRACE_MS, expire)
+      return
+    end
+    remove_parked(parked, source)
+    core.release(source.held)
+  end
+  source.stop_timer = loop.after(belongings.GRACE_MS, expire)
+end
+
+local function take_parked(node, name)
+  local owner <const> = not belongings.is_in_call() and belongings.owner_of()
+  local parked <const> = owner and owner.inherited and owner.inherited.parked_watches
+  for _, source in ipairs(parked or {}) do
+    if source.node == node and source.name == name and not source.has_ended then
+      remove_parked(parked, source)
+      return source
+    end
+  end
+end
+
+--- Lets the handler finish the current batch, and keeps later ones for the script's next version.
+---@private
+function Watch:pause() self.is_paused = true end
+
+---@private
+function Watch:resume()
+  self.is_paused = false
+  task.serve(self, has_work, work)
+end
+
+---@private
+function Watch:is_busy() return self.working > 0 end
+
+-- ── Methods ──
+
+local TokenRequest <const> = {
+  __close = function(request) request.watch.token_requests = request.watch.token_requests - 1 end,
+}
 
 --- Returns a token for the watch's position. To resume from that position, pass the token to a later watch as the
 --- option `from`. Events arrive in batches, and the resumed watch starts after the batch that is currently being
@@ -99,9 +174,12 @@ end
 ---@return string? message
 ---@return string? code
 function Watch:token()
-  while self.held and is_waiting(self) do task.yield() end
-  if not self.held then return nil, "the watch is closed", "ECLOSED" end
-  return core.watch_token(self.held)
+  self.token_requests = self.token_requests + 1
+  local _ <close> = setmetatable({ watch = self }, TokenRequest)
+  task.serve(self, has_work, work)
+  while self.source and is_waiting(self.source) do task.yield() end
+  if not self.source then return nil, "the watch is closed", "ECLOSED" end
+  return core.watch_token(self.source.held)
 end
 
 --- Returns the version of the septum's data up to which the watch has seen all changes. To resume from that version,
@@ -127,12 +205,24 @@ local function token_after(septum, version)
   return nil, ("the septum %s was deleted"):format(septum.name), "ECLOSED"
 end
 
+local function open_source(septum, name, prefix, options)
+  local from, message, code = options.from or "", nil, nil ---@type string?, string?, string?
+  if options.after then from, message, code = token_after(septum, options.after) end
+  if not from then return nil, message, code end
+  local source <const> = { name = name, node = septum.node, pages = {} }
+  source.held, message, code =
+    core.watch(septum.handle, prefix, from, septum.node.handle, function(page) receive(source, page) end)
+  return source.held and source, message, code
+end
+
 --- Stops the watch. The handler is not called for any further events.
 function Watch:close()
   belongings.untrack(self)
-  local held = self.held
-  self.held = nil
-  if held then core.release(held) end
+  local source <const>, owner <const> = self.source, belongings.owner_of(self)
+  if not source then return end
+  self.source, source.watch = nil, nil
+  local inherited <const> = self.is_paused and self.ready and owner and owner.inherited
+  if inherited then park(source, inherited) else core.release(source.held) end
 end
 
 Watch.__close = Watch.close
@@ -169,20 +259,26 @@ return function(methods)
   ---@return string? code
   function Septum:watch(prefix, handler, options)
     check(options)
-    local watch = setmetatable({ prefix = prefix or "", handler = handler, pages = {}, working = 0 }, Watch)
-    watch.node, watch.as_bytes = self.node, options and options.bytes
-    local from = options and options.from or "" ---@type string?
-    local held, message, code
-    if options and options.after then from, message, code = token_after(self, options.after) end
-    if not from then return nil, message, code end
-    held, message, code = core.watch(self.handle, watch.prefix, from, self.node.handle,
-      function(page) receive(watch, page) end)
-    if not held then return nil, message, code end
-    watch.held = held
-    belongings.track(watch)
+    scheduler.waiting_task()
+    options = options or {}
+    local watch <const> = setmetatable({
+      prefix = prefix or "", handler = handler, working = 0, token_requests = 0, node = self.node,
+      as_bytes = options.bytes,
+    }, Watch)
+    local name <const> = ("%s %s"):format(self.name, watch.prefix)
+    local source, message, code = not (options.from or options.after) and take_parked(self.node, name), nil, nil
+    watch.ready = source and true
+    if not source then source, message, code = open_source(self, name, watch.prefix, options) end
+    if not source then return nil, message, code end
+    watch.source, source.watch = source, belongings.track(watch)
+    task.serve(watch, has_work, work)
+    local is_open = false
+    local _ <close> = setmetatable({}, { __close = function() -- also when the task is cancelled
+      if not is_open then watch:close() end
+    end })
     while not watch.ready and not watch.failure do wait_for_wake(watch) end
-    if not watch.failure then return watch end
-    watch:close()
+    is_open = not watch.failure
+    if is_open then return watch end
     return nil, watch.failure.message, watch.failure.code
   end
 end

@@ -5,6 +5,7 @@ local belongings <const> = require "mycorrizal.util.session_resources"
 local core <const> = require "mycorrizal.core"
 local handlers <const> = require "mycorrizal.util.handler"
 local known <const> = require "mycorrizal.util.unknown_options"
+local scheduler <const> = require "mycorrizal.util.scheduler"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local value <const> = require "mycorrizal.util.value"
@@ -67,7 +68,7 @@ function Writer:close()
   belongings.untrack(self)
   if node.writers[self] then
     node.writers[self] = nil
-    if task.current() and coroutine.isyieldable() and core.is_open(node.handle) then
+    if scheduler.can_wait() and core.is_open(node.handle) then
       task.shield(task.await, core.behind_flush, self.septum.handle)
       if running.task ~= task.current() then task.shield(wait_for_handler, running) end
     end

@@ -4,6 +4,7 @@ local belongings <const> = require "mycorrizal.util.session_resources"
 local compat <const> = require "mycorrizal.compat"
 local core <const> = require "mycorrizal.core"
 local known <const> = require "mycorrizal.util.unknown_options"
+local leader_work <const> = require "mycorrizal.nodosum.leader_work"
 local lock <const> = require "mycorrizal.nodosum.lock"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
@@ -57,7 +58,7 @@ local function on_state(election, state)
   election.state = state
   if state.held then election.held_epoch = state.epoch end
   if state.held and not before.held then
-    election.work = start(election, handlers.on_gained, state)
+    election.work = handlers.on_gained and leader_work.start(election, state)
   elseif before.held and not state.held then
     if election.work then election.work:cancel() end
     election.work = nil
@@ -82,7 +83,8 @@ local function label_text(labels)
 end
 
 --- Makes this node a candidate in the election `name`. When the node becomes the leader, on_gained(state) runs as a
---- task. When the node loses the leadership, the on_gained task is cancelled, and on_lost(state) runs. on_change(state)
+--- task. If it fails, it runs again after a delay that doubles from 250 ms to a minute, and `pulse doctor` reports it.
+--- When the node loses the leadership, the on_gained task is cancelled, and on_lost(state) runs. on_change(state)
 --- runs on every change of leader. The callbacks' `state` argument describes the leadership, and you can pass it to
 --- other operations as a fencing token. The options `priority` and `labels` are passed to the election policy.
 --- Candidates with a higher `priority` are preferred (default: 0). The option `labels` overrides the node's labels for

@@ -4,6 +4,7 @@ local belongings <const> = require "mycorrizal.util.session_resources"
 local core <const> = require "mycorrizal.core"
 local handlers <const> = require "mycorrizal.util.handler"
 local known <const> = require "mycorrizal.util.unknown_options"
+local scheduler <const> = require "mycorrizal.util.scheduler"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 
@@ -52,6 +53,7 @@ function Lock:release(options)
   check_release(options)
   local timeout_ms <const> = text.optional_ms(options, "timeout")
   if not self.handle then return true end
+  if not scheduler.running_task().cancelled then scheduler.waiting_task() end
   local _ <close> = self -- A cancelled task releases the lock too.
   return task.await(release, self, timeout_ms)
 end
@@ -124,7 +126,7 @@ function M.lock(node, name, permits, options)
   if not state then return nil, message, code end
   if not lock.held then return nil, ("lock %s: %s"):format(name, state.message), state.code end
   if permits == 1 then remember(node, lock) end
-  return belongings.track(lock)
+  return belongings.track_lock(lock)
 end
 
 --- A barrier, as `nodosum:barrier()` returns it.

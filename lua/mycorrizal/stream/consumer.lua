@@ -4,6 +4,7 @@ local compat <const> = require "mycorrizal.compat"
 local core <const> = require "mycorrizal.core"
 local list_argument <const> = require "mycorrizal.util.list_argument"
 local loop <const> = require "mycorrizal.io.loop"
+local scheduler <const> = require "mycorrizal.util.scheduler"
 local session_resources <const> = require "mycorrizal.util.session_resources"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
@@ -213,9 +214,13 @@ function M.open(stream, name, options, handler)
     node = stream.node, name = name, stream = stream, handler = handler, queue = {}, first = 1, last = 0, working = 0,
     parallel = options.parallel or 1, ack_ms = group_config.ack or DEFAULT_ACK_TIMEOUT_MS,
   }, Consumer)
+  scheduler.waiting_task()
   session_resources.track(consumer)
-  local handle
-  local is_ready, message, code = task.await(function(callback)
+  local handle, is_ready, message, code
+  local _ <close> = setmetatable({}, { __close = function() -- also when the task is cancelled
+    if not is_ready then consumer:close() end
+  end })
+  is_ready, message, code = task.await(function(callback)
     local consume_error, consume_code
     handle, consume_error, consume_code = core.consume(stream.node.handle, stream.handle, name,
       group_config, handler and function(msg)
@@ -230,7 +235,6 @@ function M.open(stream, name, options, handler)
     return true
   end)
   if is_ready then return consumer end
-  consumer:close()
   return nil, message, code
 end
 

@@ -62,7 +62,7 @@ function Stream:publish(subject, item, options)
   options = options or {}
   check_publish(options)
   local bytes, message, code = item, nil, nil
-  if not options.bytes then bytes, message, code = value.encode(item) end
+  if not options.bytes then bytes, message, code = value.encode_message(item) end
   if not bytes then return nil, message, code end
   local name, epoch = fence.of(options)
   local traced, begun, headers = self.node.traces.on, nil, options.headers
@@ -90,7 +90,7 @@ function Stream:publish_many(messages, options)
   if not options.bytes then
     list = {}
     for i, given in ipairs(messages) do
-      local bytes, message, code = value.encode(given[2])
+      local bytes, message, code = value.encode_message(given[2])
       if not bytes then return nil, message, code end
       list[i] = { given[1], bytes, given[3] }
     end
@@ -126,7 +126,7 @@ function Stream:publish_sequenced(producer, after, messages, options)
   local list = {}
   for i, given in ipairs(lists.check("publish_sequenced", messages)) do
     local bytes, message, code = given.data, nil, nil
-    if not options.bytes then bytes, message, code = value.encode(bytes) end
+    if not options.bytes then bytes, message, code = value.encode_message(bytes) end
     if not bytes then return nil, message, code end
     list[i] = { given.number, given.subject, bytes, given.key, given.headers }
   end

@@ -9,19 +9,35 @@ local M <const> = {}
 M.COOLDOWN_MS = 1000
 
 --- The postponed calls of each owner that is paused.
----@type table<myco.owner, table[]>
+---@type table<myco.owner, { pauses: integer, [integer]: table }>
 M.calls_by_owner = {}
 
---- Pauses the owner of the running code, if it has one.
+local Pause <const> = {}
+
+function Pause:__close()
+  local calls <const> = M.calls_by_owner[self.owner]
+  calls.pauses = calls.pauses - 1
+  if calls.pauses > 0 then return end
+  M.calls_by_owner[self.owner] = nil
+  for _, call in ipairs(calls) do loop.defer(table.unpack(call, 1, call.n)) end
+end
+
+--- Pauses the tasks and timers of an owner, until the result is closed.
+---@param owner myco.owner
+---@return table pause
+function M.pause(owner)
+  local calls <const> = M.calls_by_owner[owner] or { pauses = 0 }
+  M.calls_by_owner[owner], calls.pauses = calls, calls.pauses + 1
+  return setmetatable({ owner = owner }, Pause)
+end
+
+--- Pauses the owner of the running code, if it has one, for the cooldown.
 function M.begin()
-  local owner <const>, calls <const> = session_resources.owner_of(), {}
+  local owner <const> = session_resources.owner_of()
   if not owner or M.calls_by_owner[owner] then return end
   owner.unreported_aborts = (owner.unreported_aborts or 0) + 1
-  loop.after(M.COOLDOWN_MS, function()
-    M.calls_by_owner[owner] = nil
-    for _, call in ipairs(calls) do loop.defer(table.unpack(call, 1, call.n)) end
-  end)
-  M.calls_by_owner[owner] = calls
+  local pause <const> = M.pause(owner)
+  loop.after(M.COOLDOWN_MS, function() Pause.__close(pause) end)
 end
 
 --- If the owner of `object` is paused, arranges to call fn(object, …) after the pause, and returns true.

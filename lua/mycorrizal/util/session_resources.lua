@@ -1,11 +1,15 @@
--- Tracks who owns each open resource, such as a subscription, a lock or a task, and closes an owner's resources when
--- it ends. An owner is a pulse session, a test, or one run of a script or module. What a program opens has no owner.
+-- The rules of ownership. An owner is a pulse session, a test, or one run of a script or module.
 --
--- The field `belongs_to` links objects into a tree, so moving a resource to another owner also moves its handlers:
---
---     owner <- subscription <- the task that runs its handler <- a child task
---
--- A new resource belongs directly to the owner of the running task.
+--  1. A resource, such as a subscription, a lock or a task, belongs to the owner of the code that opened it, if any.
+--  2. A handler belongs to the resource that calls it, and a child task to its parent (the field `belongs_to`).
+--  3. A *call* is one run of a handler. It lasts until the handler has ended and its request, if any, is answered.
+--  4. What a call opens, also through its tasks and timers, is *in use* until the call ends (the field `opened_by`).
+--  5. When an owner ends, it closes all that is not in use. That stops new work, and cancels its background tasks.
+--  6. A background task that has just acquired a lock is first allowed to release it.
+--  7. Locks and connections close last, when none of the owner's tasks is left.
+--  8. The grace period ends all of these waits, except those for a job.
+--  9. What is reachable from a script's `state` passes to the next run, and with it what its calls have in use.
+-- 10. The next run continues the subscriptions and watches that it opens again, and may replace inherited routes.
 
 local backoff <const> = require "mycorrizal.backoff"
 local loop <const> = require "mycorrizal.io.loop"
@@ -20,7 +24,9 @@ local RECHECK_FIRST_MS <const>, RECHECK_MAX_MS <const> = 2, 500
 ---@class myco.owner
 ---@field name string
 ---@field on_error fun(message: string)? Receives the errors of its tasks and handlers.
----@field handover myco.handover? Holds the subscriptions of a script's previous version.
+---@field handover myco.handover? Holds the subscriptions and watches of a script's previous version.
+---@field inherited myco.owner? Owns what earlier runs of its script have passed on.
+---@field parked_watches table[]? On `inherited`: the watches that wait for the next run.
 ---@field unreported_aborts integer? Counts the aborts of its code whose error has not reached `on_error`.
 local Owner <const> = { __tostring = function(self) return self.name end }
 
@@ -73,24 +79,50 @@ end
 ---@param object T
 ---@param holder table?
 ---@return T
-function M.move(object, holder)
+function M.transfer(object, holder)
   rawset(object, "belongs_to", holder or false)
-  rawset(object, "opened_by", nil)
   local is_collectable <const> = getmetatable(object).__gc
   pinned[object] = holder and sequence_by_object[object] and not is_collectable or nil
   return object
 end
 
--- Returns the task of the handler's call that is running, if any. It is a child of the task from serve_resource().
+--- Like transfer(), and also ends the resource's use by the call that opened it.
+---@generic T: table
+---@param object T
+---@param holder table?
+---@return T
+function M.move(object, holder)
+  rawset(object, "opened_by", nil)
+  return M.transfer(object, holder)
+end
+
+-- Returns the call for which the running code works, if any. A call is a child of the task from serve_resource().
 local function running_call()
+  if acting_for then return rawget(acting_for, "opened_by") end
   local call = M.running_task()
   while call and call.parent and call.parent.parent do call = call.parent end
-  return call and (call.parent or call).serves and call
+  local root <const> = call and (call.parent or call)
+  return root and (root.opened_by == root and call or root.opened_by)
+end
+
+local function is_ongoing(call)
+  return call and not call.cancelled and (call.status == "running" or call.is_prolonged and call.is_prolonged())
+end
+
+--- Returns whether the running code works for a call that has not ended.
+---@return boolean
+function M.is_in_call() return is_ongoing(running_call()) or false end
+
+--- Makes the running call last for as long as is_unanswered() returns true.
+---@param is_unanswered fun(): boolean
+function M.prolong_call(is_unanswered)
+  local call <const> = running_call()
+  if call then call.is_prolonged = is_unanswered end
 end
 
 --- Registers an object with a close() method, which the current owner calls when it ends. If the class has the field
 --- `closes_first`, that method may wait, and may use the owner's other resources. With `closes_last`, the object
---- stays open until the owner's running handlers have ended.
+--- stays open until the owner's tasks have ended.
 ---@generic T: table
 ---@param object T
 ---@param ... table The object's parts: resources that stay with it if it moves to another owner.
@@ -100,9 +132,20 @@ function M.track(object, ...)
   sequence_by_object[object] = last_sequence
   local owner <const> = M.owner_of()
   rawset(object, "belongs_to", false)
-  if owner then rawset(M.move(object, owner), "opened_by", running_call()) end
+  if owner then rawset(M.transfer(object, owner), "opened_by", running_call()) end
   for i = 1, select("#", ...) do M.move((select(i, ...)), object) end
   return object
+end
+
+local acquisitions <const> = setmetatable({}, { __mode = "k" }) -- By lock: which task acquired it, and when.
+
+--- Like track(), for a lock that the running task has just acquired.
+---@generic T: table
+---@param lock T
+---@return T
+function M.track_lock(lock)
+  acquisitions[lock] = { task = M.running_task(), time_ms = loop.now_ms() }
+  return M.track(lock)
 end
 
 --- Stops tracking a resource that was closed. Its running handlers keep their owner.
@@ -148,25 +191,38 @@ function M.list_on_node(node)
   return found
 end
 
---- Returns whether the object is a running handler, or was opened by one, that may outlast its owner.
+--- If the object is a running handler or is in use by a call, returns the resource whose handler that is.
 ---@param object table
----@param has_grace boolean False once the grace period is over.
----@return boolean
-function M.is_in_use(object, has_grace)
+---@return table?
+function M.user_of(object)
   local call <const> = rawget(object, "opened_by")
-  if not call or call.status ~= "running" or call.cancelled then return false end
-  return has_grace or (call.parent or call).serves.runs_to_completion == true
+  return is_ongoing(call) and (call.parent or call).serves or nil
 end
 
--- Closes everything that no handler uses, newest first. Returns whether anything remains open.
-local function close_unused(owner, ending)
-  local has_grace <const> = loop.now_ms() < ending.deadline_ms
-  local objects, has_closed
-  local function is_needed(object)
-    for _, user in ipairs(object.closes_last and objects or { object }) do
-      if M.is_in_use(user, has_grace) then return true end
+-- Returns the tasks without a parent that were in a critical section when the owner ended, and still are. An old lock,
+-- or one of a script's start(), is held for as long as its owner runs.
+local function tasks_in_critical_sections(objects, ending)
+  local found <const> = {}
+  for _, object in ipairs(objects) do
+    local acquired <const> = acquisitions[object]
+    local age_ms <const>, holder = acquired and ending.began_ms - acquired.time_ms, acquired and acquired.task
+    if holder and holder.status == "running" and not holder.runs_start and age_ms >= 0 and age_ms < M.GRACE_MS then
+      while holder.parent do holder = holder.parent end
+      found[holder] = true
     end
   end
+  return found
+end
+
+-- Closes everything that is not needed, newest first. Returns whether anything remains open.
+local function close_unused(owner, ending)
+  local has_grace <const> = loop.now_ms() < ending.deadline_ms
+  local objects, has_closed, critical_tasks, has_work
+  local function is_in_use(object)
+    local user <const> = M.user_of(object)
+    return user and user.runs_to_completion or has_grace and (user or critical_tasks[object])
+  end
+  local function is_needed(object) return is_in_use(object) or object.closes_last and has_work end
   local function close(object)
     if ending.closed[object] or is_needed(object) then return end
     ending.closed[object], has_closed = true, true -- A cancelled task stays open until it has ended.
@@ -176,7 +232,9 @@ local function close_unused(owner, ending)
     ending.on_error(object, raised)
   end
   repeat
-    objects, has_closed = M.list(owner), false
+    objects, has_closed, has_work = M.list(owner), false, false
+    critical_tasks = tasks_in_critical_sections(objects, ending)
+    for _, object in ipairs(objects) do has_work = has_work or is_in_use(object) or has_grace and object.co end
     for _, object in ipairs(objects) do
       if object.closes_first then close(object) end
     end
@@ -191,7 +249,7 @@ end
 ---@param grace_ms number? How long running handlers may continue. (default: GRACE_MS)
 function M.close_owned_by(owner, on_error, grace_ms)
   local ending <const> = {
-    deadline_ms = loop.now_ms() + (grace_ms or M.GRACE_MS), on_error = on_error,
+    began_ms = loop.now_ms(), deadline_ms = loop.now_ms() + (grace_ms or M.GRACE_MS), on_error = on_error,
     closed = setmetatable({}, { __mode = "k" }),
   }
   local delays <const> = backoff.new(RECHECK_FIRST_MS, RECHECK_MAX_MS)

@@ -39,6 +39,16 @@ end
 ---@return string
 function M.encode_string(text) return M.decode(text) == text and text or assert(M.encode(text)) end
 
+--- Like encode(), for a message or a job, whose string must reach programs in other languages unchanged.
+---@param value any
+---@return string? bytes
+---@return string? message
+---@return string? code
+function M.encode_message(value)
+  if type(value) == "string" and (value:byte() ~= 0xC1 or M.decode(value) == value) then return value end
+  return M.encode(value)
+end
+
 --- Decodes `bytes` for a read-modify-write. Also returns a function that encodes the new value. That function keeps
 --- the bytes of an unchanged value, and adds no mark to a string that does not need one.
 ---@param bytes string? nil if there is no value yet

@@ -92,6 +92,7 @@ local DEFAULT_OPTIONS <const> = {
 ---@field private native any the server's handle in the C module
 ---@field private poll myco.io.poll
 ---@field private routes { handler: function, names: string[], pattern: string }[]
+---@field private route_ids table<string, integer> by method and path
 ---@field private blocked_senders table<any, fun(is_connected: boolean)[]> by request: senders waiting for buffer space
 ---@field private sockets table<any, myco.http.socket> open WebSockets, by the key of their request
 ---@field private pending table<any, { left: fun()? }> by request: the object to notify if the client leaves
@@ -104,10 +105,30 @@ Server.__tostring = function(self) return "HTTP server on " .. self.address end
 local Route <const> = {}
 Route.__index = Route
 
+local function install_route(route)
+  local server <const>, id <const> = route.server, route.id
+  if not server.native:route(id, route.method, route.path, route.body_size, route.patience_ms) then return false end
+  server.routes[id], server.route_ids[route.method .. " " .. route.path] = route, id
+  return true
+end
+
+--- Removes the route, or restores the one that it has replaced.
 ---@private
 function Route:close()
   session_resources.untrack(self)
-  if not self.server.closed then self.server.native:unroute(self.id) end
+  if self.server.closed or self.server.routes[self.id] ~= self then return end
+  if self.replaced then return install_route(self.replaced) end
+  self.server.native:unroute(self.id)
+  self.server.route_ids[self.method .. " " .. self.path] = nil
+end
+
+-- Returns the route if an earlier version of the running script has added it.
+local function find_inherited_route(server, method, path)
+  local route <const> = server.routes[server.route_ids[method .. " " .. path]]
+  local owner <const> = session_resources.owner_of()
+  if not route or not owner or owner == owner.inherited then return nil end
+  local holder <const> = session_resources.is_resource(route) and route or server
+  return owner.inherited and session_resources.owner_of(holder) == owner.inherited and route or nil
 end
 
 -- Requests
@@ -252,14 +273,14 @@ function M.serve(given)
   if not native_server then return nil, message, code end
   local self = setmetatable({
     address = native_server:address(), native = native_server, poll = poll.open(native_server:event()), routes = {},
-    blocked_senders = {}, sockets = {}, pending = {},
+    route_ids = {}, blocked_senders = {}, sockets = {}, pending = {},
   }, Server)
   self.event_task = task.start(event_loop, self)
   return session_resources.track(self, self.event_task)
 end
 
 --- Adds a route. Each request runs handler(request) in its own task. HEAD and OPTIONS requests need no route of their
---- own.
+--- own. In a server that a script has inherited through its `state`, the route replaces one of an earlier version.
 ---@param method string HTTP method, such as "GET".
 ---@param path string Pattern such as "/hooks/:name". ":name" matches one segment; a final "*name" matches the rest.
 ---@param options myco.http.route_options|fun(request: myco.http.request): myco.http.answer? Limits for this route: see
@@ -275,13 +296,16 @@ function Server:route(method, path, options, handler)
   if not path:find("^/[^%s?#]*$") then error(("'%s' is not a valid route path"):format(path), 2) end
   if not method:find("^%u+$") then error(("'%s' is not a valid HTTP method"):format(method), 2) end
   local pattern, names = compile_route(path)
-  local id, size = #self.routes + 1, text.size_bytes(route_options.body or "10MiB")
-  if not self.native:route(id, method, path, size, text.duration_ms(route_options.patience or "30s") // 1 | 0) then
-    return nil, ("the route %s %s already exists"):format(method, path), "EEXISTS"
-  end
-  self.routes[id] = setmetatable({ server = self, id = id, handler = handler, pattern = pattern, names = names }, Route)
+  local replaced <const> = find_inherited_route(self, method, path)
+  local route <const> = setmetatable({
+    server = self, id = replaced and replaced.id or #self.routes + 1, method = method, path = path, handler = handler,
+    pattern = pattern, names = names, body_size = text.size_bytes(route_options.body or "10MiB"),
+    patience_ms = text.duration_ms(route_options.patience or "30s") // 1 | 0, replaced = replaced,
+  }, Route)
+  if not install_route(route) then return nil, ("the route %s %s already exists"):format(method, path), "EEXISTS" end
+  if replaced then replaced.replaced = nil end
   -- A route that a script adds to an earlier version's server must not outlast a failed start.
-  if session_resources.owner_of() ~= session_resources.owner_of(self) then session_resources.track(self.routes[id]) end
+  if session_resources.owner_of() ~= session_resources.owner_of(self) then session_resources.track(route) end
   return true
 end
 

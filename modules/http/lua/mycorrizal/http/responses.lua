@@ -3,6 +3,7 @@
 
 local departure <const> = require "mycorrizal.http.departure"
 local format_headers <const> = require "mycorrizal.http.format_headers"
+local session_resources <const> = require "mycorrizal.util.session_resources"
 local util_handler <const> = require "mycorrizal.util.handler"
 local websocket <const> = require "mycorrizal.http.websocket"
 
@@ -65,6 +66,7 @@ local function defer_response(self, key, exchange, defer_fn, label)
     util_handler.start(self, respond, self, key, exchange, build_response, label)
   end)
   if self.pending[key] ~= pending_response then return end
+  session_resources.prolong_call(function() return self.pending[key] == pending_response end)
   function pending_response.left()
     self.pending[key] = nil
     exchange:abandon()

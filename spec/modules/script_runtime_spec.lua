@@ -1,0 +1,326 @@
+-- What a script can load and call, and the work that it has begun when it is reloaded.
+
+local client <const> = require "pulse.client"
+local helper <const> = require "spec.support.helper"
+local http <const> = require "mycorrizal.io.http"
+local socket <const> = require "mycorrizal.io.socket"
+local task <const> = require "mycorrizal.task"
+
+local folder, node
+
+local function eval(code)
+  local connection <const> = assert(client.connect(node.socket))
+  local reply <const>, message <const> = connection:request { op = "eval", code = code, structured = true }
+  connection:close()
+  return (reply or error(message)).value
+end
+
+local function await(code) return helper.wait_until(code, 30, function() return eval(code) end) end
+
+local function write(body, stop)
+  helper.write(folder .. "/app.lua", ([[
+    local task = require "mycorrizal.task"
+    return { start = function(node, _, state)
+      assert(node:ready())
+      %s
+      return { stop = function() %s end }
+    end }]]):format(body, stop or ""))
+end
+
+local function open(body, stop)
+  write(body, stop)
+  node = helper.open_node(folder, {
+    lease = "10s", config = ("return { modules = { %q } }"):format(folder .. "/app.lua"),
+  })
+  await "node.modules.app.status == 'running'"
+end
+
+local function reload(body, stop)
+  local loads <const> = eval "node.modules.app.loads"
+  write(body, stop)
+  await(("node.modules.app.loads > %d and node.modules.app.status == 'running'"):format(loads))
+end
+
+local function ask(subject, data) return node.cytoplasm:request(subject, data or "", { timeout = "20s" }) end
+
+local EVALUATE <const> = [[node.cytoplasm:subscribe("run", function(msg) return assert(load(msg.data))(node) end)]]
+
+describe("a script", function()
+  before_each(function() folder = helper.new_folder() end)
+  after_each(function()
+    if node then node:close() end
+    node = nil
+    helper.remove(folder)
+  end)
+
+  describe("that is reloaded", function()
+    -- critical() holds a lock until the test lets it continue, which happens after the next version has started.
+    local CRITICAL <const> = [[
+      local signals = assert(node.mycel:septum("signals", { kind = "durable", hyphae = 1 }))
+      local function critical()
+        local lock <close> = assert(node.nodosum:lock "account")
+        assert(signals:put("entered", true))
+        repeat task.sleep "5ms" until signals:get "continue"
+        assert(signals:put("was_held", lock.held))
+        return "done"
+      end
+      local function announce(address) assert(signals:put("address", address)) end
+    ]]
+    local SERVER <const> = [[
+      local server = state or assert(require("mycorrizal.http").serve { listen = "127.0.0.1:0" })
+      state = server
+      announce(server.address)
+    ]]
+    local function get(signals) return assert(http.request("GET", "http://" .. signals:get "address")).body end
+    local function request() return ask "work" end
+    local function publish() return node.cytoplasm:publish("work", "") and "done" end
+    local CALLERS <const> = {
+      ["a subscription's handler"] = { [[node.cytoplasm:subscribe("work", critical)]], request },
+      ["a task that replies later"] = { [[node.cytoplasm:subscribe("work", function(msg)
+        task.start(function() msg:respond(critical()) end)
+      end)]], request },
+      ["a task that a handler has started"] = {
+        [[node.cytoplasm:subscribe("work", function() task.start(critical) end)]], publish,
+      },
+      ["a timer's task that replies later"] = { [[node.cytoplasm:subscribe("work", function(msg)
+        require("mycorrizal.io.loop").after(1, function() task.start(function() msg:respond(critical()) end) end)
+      end)]], request },
+      ["a background task"] = { [[task.spawn(critical)]], function() return "done" end },
+      ["a job"] = { [[node.jobs:work("work", critical)]], function() return node.jobs:push("work", "") and "done" end },
+      ["a watch's handler"] = {
+        [[signals:watch("work", critical)]], function(signals) return signals:put("work", "") and "done" end,
+      },
+      ["an HTTP handler"] = {
+        SERVER .. [[server:route("GET", "/", function() return { body = critical() } end)]], get,
+      },
+      ["a deferred HTTP response"] = { SERVER .. [[server:route("GET", "/", function()
+        return { later = function(reply)
+          task.start(function()
+            local body = critical()
+            reply(function() return { body = body } end)
+          end)
+        end }
+      end)]], get },
+      ["a connection's task"] = {
+        [[announce(require("mycorrizal.io.socket").listen("127.0.0.1:0", function(stream)
+          task.start(function() stream:write(critical()) end)
+        end).address)]],
+        function(signals)
+          local stream <close> = assert(socket.connect((signals:get "address")))
+          return stream:read()
+        end,
+      },
+    }
+
+    for name, caller in pairs(CALLERS) do
+      it("lets " .. name .. " finish with its lock and its reply", function()
+        open(name:find "HTTP" and CRITICAL .. caller[1] or "", "return state")
+        eval [[require("mycorrizal.modules.retire").DRAIN_MS = 20
+          require("mycorrizal.util.session_resources").GRACE_MS = 30000]]
+        reload(CRITICAL .. caller[1], "return state")
+        local signals <const> = assert(node.mycel:septum "signals")
+        local call <const> = task.spawn(caller[2], signals)
+        helper.wait_until("the critical section", 20, function() return signals:get "entered" end)
+        reload("", "return state")
+        assert.equal("EBUSY", select(3, node.nodosum:lock("account", { wait = 0 })))
+        assert(signals:put("continue", true))
+        assert.equal("done", (call:join()))
+        assert.is_true(helper.wait_until("its end", 20, function() return signals:get "was_held" end))
+      end)
+    end
+
+    it("first lets a background task answer the requests that it has collected", function()
+      open [[
+        local pending = {}
+        node.cytoplasm:subscribe("work", function(msg) pending[#pending + 1] = msg end)
+        task.spawn(function()
+          repeat task.sleep "5ms" until node.modules.app.run.is_ending
+          task.sleep "50ms"
+          for _, msg in ipairs(pending) do msg:respond "done" end
+        end)]]
+      local call <const> = task.spawn(request)
+      reload ""
+      assert.equal("done", (call:join()))
+    end)
+
+    it("continues its watch without a missed or repeated change", function()
+      local body <const> = [[
+        state = state or {}
+        assert(assert(node.mycel:septum("keys", { kind = "durable", hyphae = 4 })):watch("", function(event)
+          task.sleep "1ms"
+          state[#state + 1] = event.key or event.kind
+        end))
+        node.cytoplasm:subscribe("seen", function() return state end)]]
+      open(body, "task.sleep '50ms' return state")
+      local keys <const>, count, is_done = assert(node.mycel:septum "keys"), 0, false
+      local writer <const> = task.spawn(function()
+        while not is_done do
+          count = count + 1
+          assert(keys:put(tostring(count), ""))
+          task.sleep "4ms"
+        end
+      end)
+      write(body .. " error 'this version fails'")
+      await "node.modules.app.reload_error ~= nil"
+      reload(body, "return state")
+      is_done = true
+      writer:join()
+      local seen <const> = helper.wait_until("all changes", 20, function()
+        local list <const> = assert(ask "seen")
+        return #list >= count and list
+      end)
+      table.sort(seen, function(a, b) return tonumber(a) < tonumber(b) end)
+      for i, key in ipairs(seen) do assert.equal(tostring(i), key) end
+    end)
+
+    it("replaces the routes of an inherited server, unless its start fails", function()
+      local function version(text, limit)
+        return SERVER:gsub("announce.*", "") .. ([[
+          node.cytoplasm:subscribe("address", function() return server.address end)
+          assert(server:route("POST", "/", { body = %d }, function() return { body = %q } end))]]):format(limit, text)
+      end
+      open(version("one", 2), "return state")
+      local url <const> = "http://" .. ask "address"
+      local function post(body) return assert(http.request("POST", url, { body = body })) end
+      reload(version("two", 10), "return state")
+      assert.equal("two", post("12345").body)
+      write(version("three", 2) .. " error 'this version fails'")
+      await "node.modules.app.reload_error ~= nil and node.modules.app.status == 'running'"
+      assert.equal("two", post("12345").body)
+    end)
+
+    it("finds a resource in a state that fills most of its memory, in short steps", function()
+      open([[
+        state = {}
+        for i = 1, 1500000 do
+          state[i] = { { i } }
+          if i % 5000 == 0 then task.yield() end
+        end
+        state[#state][2] = node.cytoplasm:subscribe("kept", function() return true end)]], "return state")
+      eval [[local loop = require "mycorrizal.io.loop"
+        local function measure(before_ms)
+          node.longest_ms = math.max(node.longest_ms or 0, loop.cpu_ms() - before_ms)
+          loop.defer(measure, loop.cpu_ms())
+        end
+        measure(loop.cpu_ms())]]
+      reload("", "return state")
+      assert.is_true((ask "kept"))
+      assert.is_true(eval "node.longest_ms" < 400) -- This includes the other threads, and a debug build.
+    end)
+
+    it("reports an error of its supervisor, and starts again", function()
+      open(EVALUATE, "return {}")
+      eval [[local name = "mycorrizal.modules.state_resources"
+        package.loaded[name] = function() package.loaded[name] = nil error "a planted error" end]]
+      write(EVALUATE .. " ")
+      assert.matches("a planted error", await "node.modules.app.error")
+      helper.wait_until("the restart", 20, function() return ask("run", "return 1") == 1 end)
+    end)
+
+    it("keeps its additions to the standard libraries if the new version fails", function()
+      open("function string.mark() return 'old' end " .. EVALUATE)
+      helper.write(folder .. "/app.lua", "function string.mark() return 'new' end error 'this version fails'")
+      await "node.modules.app.error"
+      assert.equal("old", (ask("run", "return (''):mark()")))
+    end)
+
+    it("closes its luv handles and what their callbacks opened, except those in its state", function()
+      open([[
+        local uv = require "luv"
+        local function tick(subject)
+          local timer = uv.new_timer()
+          timer:start(1, 5, function() node.cytoplasm:publish(subject, "") end)
+          return timer
+        end
+        tick "lost"
+        uv.new_timer():start(1, 0, function()
+          node.cytoplasm:subscribe("nested", function() return true end)
+          error "an error in a callback"
+        end)
+        uv.fs_stat(".", function() tick "lost" end)
+        state = { tick "kept" }]], "return state")
+      helper.wait_until("the callback", 20, function() return ask "nested" end)
+      reload("", "return state")
+      local counts <const> = { kept = 0, lost = 0 }
+      local _ <close> = assert(node.cytoplasm:subscribe("*", function(msg)
+        counts[msg.subject] = (counts[msg.subject] or 0) + 1
+      end))
+      helper.wait_until("the kept timer", 20, function() return counts.kept > 5 end)
+      assert.equal(0, counts.lost)
+      assert.is_nil((node.cytoplasm:request("nested", "", { timeout = "100ms" })))
+    end)
+
+    it("loads a file next to it, and is reloaded when that changes", function()
+      helper.write(folder .. "/shared.lua", "return 'one'")
+      open [[local word = require "shared" node.cytoplasm:subscribe("word", function() return word end)]]
+      assert.equal("one", (ask "word"))
+      helper.write(folder .. "/shared.lua", "return 'two'")
+      helper.wait_until("the new word", 20, function() return ask "word" == "two" end)
+    end)
+  end)
+
+  it("has the standard globals, and loads libraries in C #unix_tools", function()
+    open(EVALUATE)
+    assert.same({ "function", "function", "function", "[1]" }, (assert(ask("run", [[
+      assert(debug.traceback "here" and collectgarbage "count" > 0 and require "string" == string)
+      return { type(dofile), type(loadfile), type(warn), require("cjson").encode { 1 } }]]))))
+    assert.matches("module 'absent' not found", select(2, ask("run", "require 'absent'")))
+  end)
+
+  it("cannot stop the node's event loop or reconfigure its collector", function()
+    open(EVALUATE)
+    for _, call in ipairs { "run()", "stop()", "walk(print)", "loop_close()", "chdir '/'", "loop_configure()" } do
+      assert.matches("belongs to the node", select(2, ask("run", "require('luv')." .. call)))
+    end
+    for _, option in ipairs { "stop", "generational", "incremental" } do
+      assert.matches("belong to the node", select(2, ask("run", ("collectgarbage %q"):format(option))))
+    end
+  end)
+
+  it("seeds only its own random numbers", function()
+    open(EVALUATE)
+    local function draw_in_library()
+      assert(ask("run", "math.randomseed(1) return true"))
+      return eval "package.loaded.math.random(0)"
+    end
+    assert.not_equal(draw_in_library(), draw_in_library())
+    math.randomseed(1)
+    assert.equal(math.random(0), (ask("run", "math.randomseed(1) return math.random(0)")))
+    math.randomseed()
+  end)
+
+  it("catches an error below many frames", function()
+    open(EVALUATE)
+    assert.equal("caught", (ask("run", [[
+      local function descend(depth)
+        if depth > 0 then return (descend(depth - 1)) end
+        return (select(2, pcall(error, "caught", 0)))
+      end
+      return descend(6000)]])))
+  end)
+
+  it("starts again if it has failed before the cluster was ready", function()
+    helper.write(folder .. "/app.lua", [[return { start = function(node)
+      assert(node:ready "10ms")
+      return { stop = function() end }
+    end }]])
+    node = assert(require("mycorrizal").open {
+      name = "a", data = folder .. "/a", listen = "127.0.0.1:0", expect = 2, log_level = "off",
+      config = ("return { modules = { %q } }"):format(folder .. "/app.lua"),
+    })
+    await "node.modules.app.status == 'failed'"
+    local _ <close> = helper.open_node(folder, { name = "b", data = folder .. "/b", expect = 2, join = node.listen })
+    await "node.modules.app.status == 'running' and not node.modules.app.error"
+  end)
+
+  it("is refused if another one has the same file name", function()
+    write ""
+    assert(require("luv").fs_mkdir(folder .. "/other", 448))
+    local other <const> = helper.write(folder .. "/other/app.lua", helper.read(folder .. "/app.lua"))
+    local refused <const> = helper.run {
+      "run", "--data", folder .. "/n", "--listen", "127.0.0.1:0", "--script", folder .. "/app.lua", "--script", other,
+    }
+    assert.equal(1, refused.status)
+    assert.matches("other/app.lua both have the name app", refused.err)
+  end)
+end)

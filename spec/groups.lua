@@ -128,7 +128,7 @@ local groups <const> = {
     about = "Hosts with ThreadSanitizer or their own libraries, and random deployments",
     tests = [[
       c/host_tsan c/host_conflicts spec/modules/script_model_spec.lua spec/modules/lua_limits_spec.lua
-      spec/modules/script_failures_spec.lua]],
+      spec/modules/script_failures_spec.lua spec/modules/script_large_state_spec.lua]],
   },
   {
     name = "core-only", minutes = 8, is_estimated = true,

@@ -133,10 +133,11 @@ local OPEN_RESOURCES <const> = [[
   return table.concat(names, ", ")]]
 
 local function start_load(a, b, model)
-  local function repeat_until_done(pause, send)
+  local function repeat_until_done(kind, pause, send)
     return task.spawn(function()
       while not model.is_done do
         model.sent = model.sent + 1
+        model.kinds[model.sent] = kind
         send(model.sent)
         task.sleep(pause)
       end
@@ -145,7 +146,7 @@ local function start_load(a, b, model)
   local senders <const>, items <const> = {}, assert(b.cytoplasm:stream "items")
   local changes <const> = assert(b.mycel:septum "changes")
   local function send_requests(node, subject, pause)
-    senders[#senders + 1] = repeat_until_done(pause, function(id)
+    senders[#senders + 1] = repeat_until_done(subject, pause, function(id)
       local reply <const>, message <const> = node.cytoplasm:request(subject, id, { timeout = "20s" })
       if reply ~= id then table.insert(model.violations, ("a request to %s failed: %s"):format(subject, message)) end
     end)
@@ -154,9 +155,13 @@ local function start_load(a, b, model)
     for _, subject in ipairs { "plain", "grouped", "nested" } do send_requests(node, subject, "10ms") end
   end
   for _, subject in ipairs { "busy", "deferred" } do send_requests(b, subject, "100ms") end
-  senders[#senders + 1] = repeat_until_done("200ms", function(id) assert(b.jobs:push("jobs", id, { retries = 0 })) end)
-  senders[#senders + 1] = repeat_until_done("200ms", function(id) assert(items:publish("items", id)) end)
-  senders[#senders + 1] = repeat_until_done("200ms", function(id) assert(changes:put("key", id)) end)
+  for kind, send in pairs {
+    job = function(id) assert(b.jobs:push("jobs", id, { retries = 0 })) end,
+    item = function(id) assert(items:publish("items", id)) end,
+    change = function(id) assert(changes:put("key", id)) end,
+  } do
+    senders[#senders + 1] = repeat_until_done(kind, "200ms", send)
+  end
   return senders
 end
 
@@ -207,10 +212,13 @@ for seed in (os.getenv "SCRIPT_MODEL_SEEDS" or "1"):gmatch "%d+" do
     assert(a.mycel:septum("cache", { kind = "cache", hyphae = 1 }))
     assert(a.mycel:septum("changes", { kind = "durable", hyphae = 1 }))
     assert(a.cytoplasm:stream("items", {}))
-    local model <const> = { violations = {}, handled = {}, sent = 0, starts = 0, begun = 0 }
+    local model <const> = { violations = {}, handled = {}, kinds = {}, sent = 0, starts = 0, begun = 0 }
     local _ <close> = assert(a.cytoplasm:subscribe("log", function(msg) record(model, msg.data) end))
     local function await(what, condition)
-      helper.wait_until(what, 30, function() return model.violations[1] or condition() end)
+      helper.wait_until(what, 30, function()
+        if model.violations[1] then return true end
+        return condition()
+      end)
       assert.is_nil(model.violations[1], ("%s, with the faults %s"):format(what, table.concat(faults, " ")))
     end
 
@@ -251,7 +259,7 @@ for seed in (os.getenv "SCRIPT_MODEL_SEEDS" or "1"):gmatch "%d+" do
     for _, sender in ipairs(senders) do sender:join() end
     await("all work", function()
       for id = 1, model.sent do
-        if not model.handled[id] then return false end
+        if not model.handled[id] then return false, ("%s %d"):format(model.kinds[id], id) end
       end
       return true
     end)

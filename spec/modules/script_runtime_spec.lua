@@ -181,31 +181,12 @@ describe("a script", function()
       end
       open(version("one", 2), "return state")
       local url <const> = "http://" .. ask "address"
-      local function post(body) return assert(http.request("POST", url, { body = body })) end
+      local function post(body) return assert(http.request("POST", url, body)) end
       reload(version("two", 10), "return state")
       assert.equal("two", post("12345").body)
       write(version("three", 2) .. " error 'this version fails'")
       await "node.modules.app.reload_error ~= nil and node.modules.app.status == 'running'"
       assert.equal("two", post("12345").body)
-    end)
-
-    it("finds a resource in a state that fills most of its memory, in short steps", function()
-      open([[
-        state = {}
-        for i = 1, 1500000 do
-          state[i] = { { i } }
-          if i % 5000 == 0 then task.yield() end
-        end
-        state[#state][2] = node.cytoplasm:subscribe("kept", function() return true end)]], "return state")
-      eval [[local loop = require "mycorrizal.io.loop"
-        local function measure(before_ms)
-          node.longest_ms = math.max(node.longest_ms or 0, loop.cpu_ms() - before_ms)
-          loop.defer(measure, loop.cpu_ms())
-        end
-        measure(loop.cpu_ms())]]
-      reload("", "return state")
-      assert.is_true((ask "kept"))
-      assert.is_true(eval "node.longest_ms" < 400) -- This includes the other threads, and a debug build.
     end)
 
     it("reports an error of its supervisor, and starts again", function()

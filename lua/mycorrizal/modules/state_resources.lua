@@ -13,10 +13,13 @@ local OWNERSHIP_FIELDS <const> = { belongs_to = true, opened_by = true, handover
 local HAS_IDENTITY <const> = { table = true, ["function"] = true, userdata = true }
 local VALUES_PER_TURN <const> = 20000
 local BLOCK_LENGTH <const> = 1024
+local DEPTH_MAX <const> = 8
+
+local address <const>, rawget <const>, type <const> = core.address, rawget, type
 
 -- No two objects start within the same 32 bytes.
 local function locate_bit(value)
-  local position <const> = core.address(value) >> 5
+  local position <const> = address(value) >> 5
   return position >> 6, 1 << (position & 63)
 end
 
@@ -78,14 +81,26 @@ end
 -- The rest of a large table: { table, last visited key }.
 local Remainder <const> = {}
 
-local function add_entries(search, container, after)
-  local is_resource <const> = rawget(container, "belongs_to") ~= nil
-  local count = 0
+-- Nearly all of a large state passes through this loop. So it has mark() inline, and visits plain tables at once.
+local function add_entries(search, container, after, depth, count)
+  local marks <const>, is_resource <const> = search.marks, rawget(container, "belongs_to") ~= nil
+  if is_resource and depth > 0 then
+    enqueue(search, container)
+    return count
+  end
   for key, item in next, container, after do
+    local kind <const> = not (is_resource and OWNERSHIP_FIELDS[key]) and type(item)
     if HAS_IDENTITY[type(key)] then add(search, key) end
-    if HAS_IDENTITY[type(item)] and not (is_resource and OWNERSHIP_FIELDS[key]) then add(search, item) end
+    if kind == "table" and depth < DEPTH_MAX then
+      local position <const> = address(item) >> 5
+      local word <const>, bit <const> = marks[position >> 6] or 0, 1 << (position & 63)
+      marks[position >> 6] = word | bit
+      if word & bit == 0 then count = add_entries(search, item, nil, depth + 1, count) end
+    elseif HAS_IDENTITY[kind] then
+      add(search, item)
+    end
     count = count + 1
-    if count == BLOCK_LENGTH then
+    if count >= BLOCK_LENGTH then
       enqueue(search, setmetatable({ container, key }, Remainder))
       break
     end
@@ -101,12 +116,12 @@ local function visit(search, value)
     return 0
   elseif debug.getmetatable(value) == Remainder then
     -- A key that a callback has removed meanwhile is invalid, and the traversal then starts again.
-    local ok <const>, count <const> = pcall(add_entries, search, value[1], value[2])
-    return ok and count or add_entries(search, value[1], nil)
+    local ok <const>, count <const> = pcall(add_entries, search, value[1], value[2], 0, 0)
+    return ok and count or add_entries(search, value[1], nil, 0, 0)
   elseif is_task(value) then
     add_variables(search, value)
   else
-    return add_entries(search, value, nil)
+    return add_entries(search, value, nil, 0, 0)
   end
   return 10
 end

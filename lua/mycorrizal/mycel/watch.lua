@@ -142,6 +142,7 @@ local function take_parked(node, name)
   for _, source in ipairs(parked or {}) do
     if source.node == node and source.name == name and not source.has_ended then
       remove_parked(parked, source)
+      if not source.pages[1] then core.watch_more(source.held) end -- The last handler may not have ended.
       return source
     end
   end

@@ -45,18 +45,22 @@ static struct position {
     uint64_t epoch, offset;
 } starts[FIXTURE_COUNT];
 
-/* Asks every replica, because one that has just been copied lacks the records. Rarely, all have. */
+/* Asks every replica that has applied all writes, because one that has just been copied lacks the
+ * records. Rarely, all have. */
 static unsigned count_key_writes(const struct operation *operation)
 {
     const struct position *start = &starts[operation->fixture];
     unsigned count = 0;
     bool has_records = false;
+    uint64_t applied =
+        myco_shard_applied_offset(primary_of(fixtures[operation->fixture].id)->shard);
     for (unsigned host = 0; host < CORE_TRIO; host++) {
         struct key_writes writes = {operation->name};
         const struct core_replica *replica =
             core_replica_find(core_of(host), fixtures[operation->fixture].id, 0);
-        if (!replica || myco_shard_read_records(
-                            replica->shard, start->epoch, start->offset, count_write, &writes))
+        if (!replica || myco_shard_applied_offset(replica->shard) < applied ||
+            myco_shard_read_records(
+                replica->shard, start->epoch, start->offset, count_write, &writes))
             continue;
         if (writes.count > count) count = writes.count;
         has_records = true;

@@ -224,7 +224,7 @@ local groups <const> = {
   },
 }
 
-for _, file in ipairs { "module_groups.lua", "platform_groups.lua", "benchmark_groups.lua" } do
+for _, file in ipairs { "checker_groups.lua", "module_groups.lua", "platform_groups.lua", "benchmark_groups.lua" } do
   for _, group in ipairs(dofile(DIRECTORY .. file)) do groups[#groups + 1] = group end
 end
 return groups

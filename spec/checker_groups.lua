@@ -1,0 +1,26 @@
+-- The groups of the checkers that run random programs. groups.lua includes them in its list.
+
+---@type suite.group[]
+return {
+  {
+    name = "footprint", minutes = 3, is_estimated = true,
+    about = "What remains after a deletion, and the results and cost of the previous release",
+    setup = "scripts/previous-release",
+    reads = "",
+    tests = "spec/footprint/planted_spec.lua",
+    commands = {
+      { "scripts/leftovers", tap = true, background = true },
+      { "scripts/compare-release", tap = true, background = true },
+    },
+  },
+  {
+    name = "footprint-random", minutes = 8, is_estimated = true,
+    about = "The checks of the group footprint, with new seeds",
+    setup = "scripts/previous-release",
+    reads = "",
+    commands = {
+      { "scripts/leftovers --new=24", tap = true, background = true },
+      { "scripts/compare-release --new=16", tap = true, background = true },
+    },
+  },
+}

@@ -1,0 +1,84 @@
+-- A sequential program of spec/model/ with pipelines of Redis commands, and a driver that runs it in virtual time.
+
+local clusters <const> = require "spec.footprint.cluster"
+local generator <const> = require "spec.model.generator"
+local interpreter <const> = require "spec.model.lua.interpreter"
+local pipelines <const> = require "spec.footprint.pipelines"
+local resp <const> = require "spec.support.resp"
+
+local M <const> = {}
+
+local LINES_PER_PIPELINE <const> = 12
+local ADVANCE_SECONDS <const>, SETTLE_STEP_MS <const> = 5, 50
+
+---@class footprint.program_settings: footprint.settings
+---@field seed integer
+---@field steps integer
+---@field value_size integer
+
+--- Returns a function that draws an integer from 1 to `count`. Unlike math.random(), nothing else advances it.
+---@param seed integer
+---@return fun(count: integer): integer
+function M.random(seed)
+  local state = seed
+  return function(count)
+    state = state * 6364136223846793005 + 1442695040888963407
+    return (state >> 33) % count + 1
+  end
+end
+
+--- Returns the lines of a program, and the names that it uses.
+---@param settings footprint.program_settings
+---@return table[]
+---@return table<string, table>
+function M.generate(settings)
+  local seed <const>, nodes <const> = math.tointeger(settings.seed), math.tointeger(settings.nodes)
+  local value_size <const>, random <const>, lines <const> = math.tointeger(settings.value_size), M.random(seed), {}
+  local program <const> = generator.generate {
+    seed = seed, binding = "lua-main", is_sequential = true, steps = math.tointeger(settings.steps), nodes = nodes,
+    value_size = value_size,
+  }
+  for i = 2, #program do -- The first line would start a cluster.
+    if program[i].verb ~= "join" then lines[#lines + 1] = program[i] end
+    if settings.modules and i % LINES_PER_PIPELINE == 0 then
+      local commands <const> = table.concat(pipelines.generate(random, i, value_size), ";")
+      local args <const> = { node = tostring(random(nodes)), commands = commands }
+      lines[#lines + 1] = { id = #program + i, actor = 0, verb = "pipeline", args = args }
+    end
+  end
+  return lines, program.inventory
+end
+
+--- Returns a driver of spec/model/ for the cluster. Its field `clients` has a Redis client for each node.
+---@param cluster footprint.cluster
+---@param settle_seconds number The cluster counts as settled after this time without an event.
+---@param write fun(row: string) Receives each line of the history.
+function M.new_driver(cluster, settle_seconds, write)
+  local driver
+  driver = interpreter.new({
+    settle = function(_, self)
+      repeat
+        self.has_events = false
+        clusters.wait(settle_seconds, SETTLE_STEP_MS)
+      until not self.has_events
+      return {}
+    end,
+    advance = function() return {}, clusters.wait(ADVANCE_SECONDS) end,
+    pipeline = function(args, self, call)
+      local commands <const> = {}
+      for command in args.commands:gmatch "[^;]+" do commands[#commands + 1] = command end
+      local replies <const>, changed <const> = pipelines.send(self.clients[call.index], commands)
+      self.changed_bytes = changed
+      return { replies = pipelines.abbreviate(replies) }
+    end,
+  }, function(row)
+    if row:find "^%d+ event" then driver.has_events = true end
+    write(row)
+  end)
+  driver.nodes, driver.clients = cluster.nodes, {}
+  for i in ipairs(cluster.nodes) do driver.runs[i] = 1 end
+  for i, address in ipairs(cluster.addresses) do driver.clients[i] = address.redis and resp.connect(address.redis) end
+  return driver
+end
+
+return M

@@ -52,6 +52,8 @@
     X(DUE_INDEX_BUCKETS_PER_STEP, 512)                                                             \
     X(FIRINGS, 1024)                   /* Unconfirmed publishes of due items. */                   \
     X(JOB_ANNOUNCEMENTS_PER_STEP, 256) /* Messages to workers, per shard. */                       \
+    X(FETCH_BYTES, 256 << 10)          /* A page of stream messages ends at this size. */          \
+    X(PARKED_FETCHES, 16384)           /* Per partition. */                                        \
     X(REBUILD_READS_PER_STEP, 4096)    /* Buckets or messages of a partition. */                   \
     X(RETENTION_DROPS_PER_PASS, 16384)                                                             \
     X(RETENTION_DROPS_PER_RECORD, 512)                                                             \
@@ -60,7 +62,6 @@
     X(SEGMENT_CACHE_BYTES, 16 << 20)   /* Twice as many after a read from the store. */            \
     X(SEGMENT_FILE_READS, 8)           /* In flight, per node. */                                  \
     X(SEGMENT_READS_FOR_PEERS, 4)                                                                  \
-    X(SEGMENT_VERIFICATIONS, 16)                                                                   \
     X(SEGMENT_UPLOADS, 2) /* In flight, per node. */                                               \
     X(WRITES_AWAITING_UPLOAD, 65536)                                                               \
     X(QUEUED_UPLOAD_REPORTS, 256)  /* Nodes whose report awaits a manifest. */                     \

@@ -143,7 +143,7 @@ static void queue_next_keys_to_send(struct core_sender *sender)
     }
 }
 
-static void send_request(struct import_request *request);
+static struct core_op *new_import_op(struct import_request *request);
 
 /* Requeues the keys of a request that the new shard rejected because its collection is gone. */
 static void requeue_rejected_keys(const struct import_request *request)
@@ -165,7 +165,7 @@ static void on_response(const struct myco_result *result, void *data)
     bool is_transient =
         core_status_is_retryable(status) || status == MYCO_EUNKNOWN || status == MYCO_ETIMEDOUT;
     if (is_transient && sender->replica && !sender->core->reshard->is_stopped) {
-        send_request(request);
+        core_op_start_later(new_import_op(request));
         return;
     }
     if (status == MYCO_ECONFLICT && sender->replica) {
@@ -208,7 +208,7 @@ static void write_edits_with_dates(
     myco_buf_free(&converted);
 }
 
-static void send_request(struct import_request *request)
+static struct core_op *new_import_op(struct import_request *request)
 {
     struct core_sender *sender = request->sender;
     struct core_op *op = core_op_new(
@@ -219,7 +219,7 @@ static void send_request(struct import_request *request)
     myco_buf_u64(&op->key, sender->round);
     myco_buf_u64(&op->key, to_date(sender, core_expiry_now(sender->replica)));
     myco_buf_append(&op->value, &request->entries);
-    core_op_start(op);
+    return op;
 }
 
 static struct myco_buf *add_import_entry(
@@ -445,7 +445,7 @@ size_t core_sender_start_round(struct core_sender *sender, const struct myco_sep
     MYCO_MAP_EACH (struct import_request, request, &round.requests) {
         request->sender = sender;
         reshard->in_flight_bytes += request->entries.size;
-        send_request(request);
+        core_op_start(new_import_op(request));
     }
     myco_map_free(&round.requests);
     return round.size + 64 * round.count;

@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/internal_limits.h"
 #include "base/parse_units.h"
 #include "base/slice.h"
 #include "consensus/state/policy_msgpack.h"
@@ -400,7 +401,7 @@ uint32_t core_group_deliver_page(struct core_group *group, uint64_t id, uint32_t
     if (!context.candidate_offsets) return 0;
     uint64_t first_unseen =
         context.last_offset + 1 - myco_group_count_unread(group->state, context.last_offset);
-    while (message_count < count && out->size < CORE_FETCH_SIZE_MAX &&
+    while (message_count < count && !MYCO_AT_LIMIT(FETCH_BYTES, out->size) &&
            myco_group_take_message(group->state, &context, id, &delivery)) {
         if (member) myco_buf_u64(&member->sent_offsets, delivery.offset);
         myco_buf_u64(out, delivery.offset);

@@ -1,6 +1,7 @@
 /* Serves reads, counts and purges by subject on a partition's primary. See query.h. */
 #include "core/stream/query.h"
 
+#include "base/internal_limits.h"
 #include "consensus/state/policy_msgpack.h"
 #include "core/stream/delete_and_purge.h"
 #include "core/stream/segments.h"
@@ -83,7 +84,7 @@ int core_query_write_page(
     bool has_newer_data = query->latest_at && page->last != request->partition->last;
     request->is_loading = false;
     while (!has_newer_data && (request->load_offset = pop_offset(&selection, query->is_reverse)) &&
-           page->count < query->count && page->bytes.size < CORE_FETCH_SIZE_MAX) {
+           page->count < query->count && !MYCO_AT_LIMIT(FETCH_BYTES, page->bytes.size)) {
         struct myco_stream_entry entry;
         struct myco_slice bytes;
         enum core_lookup_result result =

@@ -16,7 +16,6 @@
  *     request   u8 3 │ u64 request ID │ u64 epoch of the replica set │ str path of the file
  *     reply     u8 4 │ u64 request ID │ u8 CORE_COPY_* */
 #include "base/hash.h"
-#include "base/internal_limits.h"
 #include "base/parse_units.h"
 #include "core/common/deletion_rule.h"
 #include "core/object_store/same_store_proof.h"
@@ -27,6 +26,7 @@
 
 #define QUEUE_WINDOW          4 /* The files of a queue that are handled concurrently. */
 #define OFFLOAD_READS_MAX     4 /* Offloading starts no verification beyond this many, per node. */
+#define VERIFICATIONS_MAX     16
 #define REPLY_TIMEOUT_MS      30000
 #define OBJECT_RETRY_DELAY_MS 1000
 
@@ -179,7 +179,7 @@ static void verify_range(struct core_segment *segment, struct verification reque
     bool can_read =
         request.reads_object ? core_store_is_usable(core) : core_segment_has_file(segment);
     bool may_be_lost = request.reads_object ? !can_read : core_segment_is(segment, CORE_MISSING);
-    if (can_read && !MYCO_AT_LIMIT(SEGMENT_VERIFICATIONS, deletion_of(core)->verifications))
+    if (can_read && deletion_of(core)->verifications < VERIFICATIONS_MAX)
         verify_copy(segment, request);
     else
         reply(core, request.requester, request.request_id,

@@ -14,7 +14,6 @@
 struct myco_group_options;
 
 /* Bytes per fetch reply. A larger message goes alone. */
-#define CORE_FETCH_SIZE_MAX                    (256u * 1024)
 #define CORE_FETCH_WAIT_MS                     10000u /* The longest wait of a long poll. */
 #define CORE_CONSUMER_GROUPS_PER_PARTITION_MAX 4096u  /* Per partition. */
 #define CORE_SEQUENCED_MESSAGES_MAX                                                                \

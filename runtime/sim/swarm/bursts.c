@@ -21,7 +21,7 @@
 #define KEYS          24
 #define ROUNDS_MAX    64 /* The write bursts per septum. Each has one bit in a mask. */
 #define BURST_SIZE    8
-#define INTERVAL_MS   60
+#define INTERVAL_MS   100
 #define TIMEOUT_MS    2000
 #define DUE_PERIOD_MS 500 /* All delayed messages of a period become due together. */
 

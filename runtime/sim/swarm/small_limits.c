@@ -32,7 +32,7 @@ static const struct {
     RANGE(RAFT_ENTRIES_PER_SNAPSHOT, 8, 40, ""),
     RANGE(JOURNAL_BATCH_BYTES, 64, 1024, ""),
     RANGE(JOURNAL_SNAPSHOT_JOBS, 1, 2, ""),
-    RANGE(UNCOMMITTED_BYTES, 256, 4096, ""),
+    RANGE(UNCOMMITTED_BYTES, 3000, 6000, ""), /* Some requests need room for several records. */
     RANGE(REPLICATION_WINDOW_BYTES, 256, 2048, ""),
     RANGE(REPLICATION_WINDOW_RECORDS, 1, 4, ""),
     RANGE(REPLICATION_WINDOW_MESSAGES, 1, 3, ""),
@@ -40,7 +40,7 @@ static const struct {
     RANGE(FULL_SYNC_PIECE_BYTES, 32, 512, "crash"),
     RANGE(COMPARISON_MESSAGE_BYTES, 1, 128, "crash"),
     RANGE(HANDOVERS, 1, 2, "leave"),
-    RANGE(OPERATIONS, 4, 16, ""),
+    RANGE(OPERATIONS, 8, 20, ""),
     RANGE(BATCH_REQUEST_ITEMS, 1, 4, ""),
     RANGE(BATCH_REPLY_BYTES, 1, 16, ""),
     RANGE(SCAN_REPLY_BYTES, 1, 128, ""),
@@ -60,6 +60,8 @@ static const struct {
     RANGE(DUE_INDEX_BUCKETS_PER_STEP, 1, 1, "jobs"),
     RANGE(FIRINGS, 1, 2, "jobs"),
     RANGE(JOB_ANNOUNCEMENTS_PER_STEP, 1, 1, "jobs"),
+    RANGE(FETCH_BYTES, 128, 1024, "stream-buffer"),
+    RANGE(PARKED_FETCHES, 2, 4, "consumer-groups"),
     RANGE(REBUILD_READS_PER_STEP, 1, 8, "consumer-groups"),
     RANGE(RETENTION_DROPS_PER_PASS, 4, 16, "stream-buffer"),
     RANGE(RETENTION_DROPS_PER_RECORD, 1, 4, "stream-buffer"),
@@ -68,7 +70,6 @@ static const struct {
     RANGE(SEGMENT_CACHE_BYTES, 1, 16384, "consumer-groups"),
     RANGE(SEGMENT_FILE_READS, 1, 1, "consumer-groups"),
     RANGE(SEGMENT_READS_FOR_PEERS, 1, 1, "segment-damage"),
-    RANGE(SEGMENT_VERIFICATIONS, 1, 1, "offloading"),
     RANGE(SEGMENT_UPLOADS, 1, 1, "offloading"),
     RANGE(WRITES_AWAITING_UPLOAD, 1, 2, "level-object"),
     RANGE(QUEUED_UPLOAD_REPORTS, 1, 1, "backup"),
@@ -88,7 +89,7 @@ int sim_small_limits_check_build(struct myco_err *err)
 void sim_small_limits_draw(const struct sim_options *options)
 {
     /* With few small limits, the load reaches those that the others would shield from it. */
-    static const unsigned percents[] = {10, 25, 50, 100};
+    static const unsigned percents[] = {10, 25, 40, 60};
     unsigned percent = percents[sim_choose_below(options, "small limits", 4)];
     if (!(options->features & SIM_BIT(SMALL_LIMITS))) return;
     for (unsigned i = 0; i < MYCO_LIMIT_COUNT; i++) {

@@ -173,6 +173,23 @@ describe("a script", function()
       for i, key in ipairs(seen) do assert.equal(tostring(i), key) end
     end)
 
+    it("continues a batch that outlasts the reload, also from a token", function()
+      local body <const> = [[
+        state = state or { count = 0 }
+        local keys = assert(node.mycel:septum("keys", { kind = "durable", hyphae = 1 }))
+        local watch = assert(keys:watch("", function()
+          state.count = state.count + 1
+          while node.modules.app.loads == 1 do task.sleep "1ms" end
+        end, { from = state.token }))
+        node.cytoplasm:subscribe("count", function() return state.count end)]]
+      open(body, "state.token = watch:token() return state")
+      eval [[require("mycorrizal.modules.retire").DRAIN_MS = 20]]
+      assert(assert(node.mycel:septum "keys"):put_many { a = "", b = "", c = "" })
+      helper.wait_until("the first change", 20, function() return ask "count" == 1 end)
+      reload(body)
+      helper.wait_until("the other changes", 20, function() return ask "count" == 3 end)
+    end)
+
     it("replaces the routes of an inherited server, unless its start fails", function()
       local function version(text, limit)
         return SERVER:gsub("announce.*", "") .. ([[

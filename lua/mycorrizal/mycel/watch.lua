@@ -35,8 +35,9 @@ local TOKEN <const>, ANY_EPOCH <const> = "<I1i8I4i8i8", -1
 ---@field package held userdata
 ---@field package pages table[] At most one of each shard, because none is requested while there is work.
 ---@field package watch myco.watch?
----@field package stop_timer fun()?
+---@field package stop_timer fun()? It is set once the source has waited for a new version.
 ---@field package has_ended boolean?
+---@field package token string? The result of watch:token(), until the next batch begins.
 
 --- A running watch, as `septum:watch()` returns it.
 ---@class myco.watch
@@ -71,6 +72,7 @@ local function handle_next_event(watch, source)
   local page <const> = source.pages[1]
   local at <const> = page.handled or 0
   page.handled = at + 1
+  if at == 0 then source.token = nil end
   if at == #page then table.remove(source.pages, 1) end
   local event <const> = at == 0 and said(page) or page[at]
   if not event then return end
@@ -132,15 +134,29 @@ local function park(source, inherited)
     end
     remove_parked(parked, source)
     core.release(source.held)
+    if source.token and source.pages[1] and source.pages[1].handled then inherited.skipping_token = source.token end
   end
   source.stop_timer = loop.after(belongings.GRACE_MS, expire)
 end
 
-local function take_parked(node, name)
+-- The token for the option `after` has no epoch.
+local function is_same_position(token, other)
+  if not other or #token ~= TOKEN:packsize() or #other ~= #token then return token == other end
+  return select(2, TOKEN:unpack(token)) == select(2, TOKEN:unpack(other))
+    and select(5, TOKEN:unpack(token)) == select(5, TOKEN:unpack(other))
+end
+
+local function inherited_owner()
   local owner <const> = not belongings.is_in_call() and belongings.owner_of()
-  local parked <const> = owner and owner.inherited and owner.inherited.parked_watches
+  return owner and owner.inherited or {}
+end
+
+-- A token from the middle of a batch would skip the rest of it, so it selects the source too.
+local function take_parked(node, name, token)
+  local parked <const> = inherited_owner().parked_watches
   for _, source in ipairs(parked or {}) do
-    if source.node == node and source.name == name and not source.has_ended then
+    if source.node == node and source.name == name and not source.has_ended
+      and (not token or is_same_position(token, source.token)) then
       remove_parked(parked, source)
       if not source.pages[1] then core.watch_more(source.held) end -- The last handler may not have ended.
       return source
@@ -180,7 +196,9 @@ function Watch:token()
   task.serve(self, has_work, work)
   while self.source and is_waiting(self.source) do task.yield() end
   if not self.source then return nil, "the watch is closed", "ECLOSED" end
-  return core.watch_token(self.source.held)
+  local token <const>, message <const>, code <const> = core.watch_token(self.source.held)
+  self.source.token = token
+  return token, message, code
 end
 
 --- Returns the version of the septum's data up to which the watch has seen all changes. To resume from that version,
@@ -206,11 +224,17 @@ local function token_after(septum, version)
   return nil, ("the septum %s was deleted"):format(septum.name), "ECLOSED"
 end
 
-local function open_source(septum, name, prefix, options)
+local function open_source(septum, prefix, options)
+  local name <const> = ("%s %s"):format(septum.name, prefix)
   local from, message, code = options.from or "", nil, nil ---@type string?, string?, string?
   if options.after then from, message, code = token_after(septum, options.after) end
   if not from then return nil, message, code end
-  local source <const> = { name = name, node = septum.node, pages = {} }
+  local source = take_parked(septum.node, name, from ~= "" and from or nil)
+  if source then return source end
+  source = { name = name, node = septum.node, pages = {} }
+  if is_same_position(from, inherited_owner().skipping_token) then
+    source.pages[1] = { code = "ECOMPACTED", message = "a reload has interrupted the batch before this position" }
+  end
   source.held, message, code =
     core.watch(septum.handle, prefix, from, septum.node.handle, function(page) receive(source, page) end)
   return source.held and source, message, code
@@ -266,12 +290,9 @@ return function(methods)
       prefix = prefix or "", handler = handler, working = 0, token_requests = 0, node = self.node,
       as_bytes = options.bytes,
     }, Watch)
-    local name <const> = ("%s %s"):format(self.name, watch.prefix)
-    local source, message, code = not (options.from or options.after) and take_parked(self.node, name), nil, nil
-    watch.ready = source and true
-    if not source then source, message, code = open_source(self, name, watch.prefix, options) end
+    local source <const>, message <const>, code <const> = open_source(self, watch.prefix, options)
     if not source then return nil, message, code end
-    watch.source, source.watch = source, belongings.track(watch)
+    watch.source, watch.ready, source.watch = source, source.stop_timer ~= nil, belongings.track(watch)
     task.serve(watch, has_work, work)
     local is_open = false
     local _ <close> = setmetatable({}, { __close = function() -- also when the task is cancelled

@@ -27,6 +27,7 @@ local RECHECK_FIRST_MS <const>, RECHECK_MAX_MS <const> = 2, 500
 ---@field handover myco.handover? Holds the subscriptions and watches of a script's previous version.
 ---@field inherited myco.owner? Owns what earlier runs of its script have passed on.
 ---@field parked_watches table[]? On `inherited`: the watches that wait for the next run.
+---@field skipping_token string? On `inherited`: a watch's token that would skip changes.
 ---@field unreported_aborts integer? Counts the aborts of its code whose error has not reached `on_error`.
 local Owner <const> = { __tostring = function(self) return self.name end }
 

@@ -245,6 +245,15 @@ if(MYCO_TESTS)
   target_link_libraries(mycorrizal-features PRIVATE myco_warnings ${libraries})
   set_target_properties(mycorrizal-features PROPERTIES ENABLE_EXPORTS ON
     RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin)
+  # The C driver of the API model (spec/model/README.md), whose nodes also imitate other releases.
+  if(LINUX)
+    file(GLOB model_sources CONFIGURE_DEPENDS spec/model/c/*.c)
+    add_executable(model-driver EXCLUDE_FROM_ALL ${model_sources} runtime/test/cli/chosen_features.c
+      "$<FILTER:${objects},EXCLUDE,/feature_own\\.c>")
+    target_include_directories(model-driver PRIVATE $<TARGET_PROPERTY:myco_node,INTERFACE_INCLUDE_DIRECTORIES>)
+    target_link_libraries(model-driver PRIVATE myco_warnings ${libraries})
+    set_target_properties(model-driver PROPERTIES ENABLE_EXPORTS ON RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin)
+  endif()
   # Writes that were acknowledged at the level `object` must survive the loss of all nodes at any moment.
   add_test(NAME sim_object COMMAND mycorrizal sim --object --seeds 8 --seconds 9 --quiet --no-lua)
 endif()

@@ -23,4 +23,19 @@ return {
       { "scripts/compare-release --new=16", tap = true, background = true },
     },
   },
+  {
+    name = "model", minutes = 3, is_estimated = true,
+    about = "Random programs over the whole API, through each binding, judged by one model",
+    reads = "",
+    commands = {
+      { "spec/model/run --program spec/model/regressions/*.program", tap = true },
+      { "spec/model/run --seeds 1-30", tap = true },
+    },
+  },
+  {
+    name = "model-random", minutes = 10, is_estimated = true,
+    about = "The model with new seeds, and the check that the programs use every public function and option",
+    reads = "docs/reference/lua-api.md",
+    commands = { { "spec/model/run --minutes 6", tap = true } },
+  },
 }

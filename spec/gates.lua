@@ -2,7 +2,7 @@
 -- the longest prefix of its path. If a submission needs more than fits, the earlier gates come first.
 -- `scripts/test --list` prints the duration of each gate, and spec/unit/gates_spec.lua checks the limit.
 
-local CLUSTER <const> = "simulator sanitizers cluster consistency-short backup footprint"
+local CLUSTER <const> = "simulator sanitizers model cluster consistency-short backup footprint"
 local NATIVE <const> = "narrowing tidy types sanitizers"
 
 ---@type suite.gate[]
@@ -55,6 +55,7 @@ return {
   { paths = "spec/seeds.txt scripts/sim-campaign scripts/models", groups = "simulator simulator-slow" },
   { paths = "spec/consistency/ scripts/consistency", groups = "narrowing tidy consistency failover" },
   { paths = "spec/footprint/ scripts/leftovers scripts/compare-release", groups = "footprint" },
+  { paths = "spec/model/", groups = "narrowing tidy model model-random" },
   { paths = "spec/interop/ scripts/interop", groups = "redis-clients nats-clients kafka logs" },
   { paths = "spec/released/ scripts/released scripts/mutants", groups = "connectors tools" },
   { paths = "scripts/bench/ scripts/soak", groups = "narrowing tidy cost endurance benchmarks workflow-benchmarks" },

@@ -14,8 +14,12 @@ local WIDE_STEPS <const> = 600
 local WIDE_PROGRAMS_MAX <const> = 8
 
 local options <const> = { jobs = "2", shrink = "120", output = "build/model" }
-for i = 1, #arg, 2 do options[arg[i]:sub(3)] = arg[i + 1] end
-local chosen_bindings <const> = options.bindings and programs.split(options.bindings, ",") or bindings.NAMES
+local paths <const> = {}
+for i, word in ipairs(arg) do
+  local option <const> = i > 1 and arg[i - 1]:match "^%-%-(%l+)$"
+  if option and option ~= "program" then options[option] = word elseif not word:find "^%-%-" then paths[#paths + 1] = word end
+end
+local chosen_bindings <const> = programs.split(options.bindings, ",")
 
 local totals <const> = { runs = 0, failed = 0, calls = 0, stalled = 0, inconclusive = 0 }
 local used <const> = { c = {}, lua = {}, go = {} }
@@ -40,13 +44,13 @@ local function print_shrunk(case, rule, stem)
 end
 
 local function explain(case, run)
-  local stem <const> = ("%s/%s-%s"):format(options.output, case.binding, case.seed or "replay")
+  local stem <const> = ("%s/%s-%s"):format(options.output, case.binding, case.seed)
   execute.write_file(stem .. ".program", programs.format(case.program))
   execute.write_file(stem .. ".history", run.text)
   execute.write_file(stem .. ".log", run.log)
   for i, violation in ipairs(run.violations) do
     if i > VIOLATIONS_SHOWN then break end
-    comment(("%s: %s\n  at %s"):format(violation.rule, violation.text, programs.format_line(run.history.lines[violation.id])))
+    comment(("%s: %s\n  at %s"):format(violation.rule, violation.text:sub(1, 3000), programs.format_line(run.history.lines[violation.id])))
   end
   comment(("%d violations; see %s.history, and replay with: spec/model/run --bindings %s --program %s.program")
     :format(#run.violations, stem, case.binding, stem))
@@ -95,37 +99,50 @@ local function run_seeds(first, last, deadline, is_wide)
   end)
 end
 
+-- A program can name its binding in a comment, such as "# binding: lua".
+local function run_files()
+  run_all(function()
+    local path <const> = table.remove(paths, 1)
+    local file <close> = path and assert(io.open(path))
+    local text <const> = file and file:read "a"
+    return text and {
+      binding = text:match "# binding: (%S+)" or chosen_bindings[1], seed = "replay-" .. path:match "([^/.]+)[^/]*$",
+      name = path, program = programs.parse(text),
+    }
+  end)
+end
+
 -- Short programs can miss a rare option by chance, so long ones follow until everything is used, or clearly will not be.
-local function check_coverage(seed)
-  for _, binding in ipairs(chosen_bindings) do
-    local language <const> = bindings.language(binding)
-    local function unused() return coverage.unused(language, used[language]) end
-    local variants <const> = language == "c" and { "c-blocking", "c-async", "c-queue" } or { binding }
-    local count = 0
-    run_all(function()
-      count, seed = count + 1, seed + 1
-      if count > WIDE_PROGRAMS_MAX * #variants or not unused()[1] then return nil end
-      return generated(variants[count % #variants + 1], seed, true)
-    end)
-    if not used[language].is_checked then
-      local problems <const> = unused()
-      table.move(coverage.stale_entries(language, used[language]), 1, 1000, #problems + 1, problems)
-      verdict(#problems == 0, language .. ", every public function and option is used or listed in spec/model/unused.txt")
-      if problems[1] then comment(table.concat(problems, "\n")) end
-    end
-    used[language].is_checked = true
+local function check_coverage(language, variants, seed)
+  local count = 0
+  run_all(function()
+    count = count + 1
+    if count > WIDE_PROGRAMS_MAX * #variants or not coverage.check(language, used[language])[1] then return nil end
+    return generated(variants[count % #variants + 1], seed + count, true)
+  end)
+  local unused <const>, stale <const> = coverage.check(language, used[language])
+  verdict(not unused[1] and not stale[1], language .. ", all public names are used, or listed in spec/model/unused.txt")
+  for _, problems in ipairs { unused, stale } do
+    if problems[1] then comment(table.concat(problems, "\n")) end
   end
 end
 
 io.stdout:setvbuf "line"
-if options.program then
-  local file <close> = assert(io.open(options.program))
-  run_case { binding = chosen_bindings[1], name = options.program, program = programs.parse(file:read "a") }
+if paths[1] then
+  run_files()
 elseif options.minutes then
   local first <const> = tonumber(options.from) or math.random(1000000, 1000000000)
   comment("the first seed is " .. first)
   run_seeds(first, math.maxinteger, os.time() + options.minutes * 60)
-  check_coverage(first)
+  local variants <const> = {}
+  for _, binding in ipairs(chosen_bindings) do
+    local language <const> = bindings.language(binding)
+    variants[language] = variants[language] or {}
+    table.insert(variants[language], binding)
+  end
+  for _, language in ipairs { "c", "lua", "go" } do
+    if variants[language] then check_coverage(language, variants[language], first) end
+  end
 else
   local first <const>, last <const> = (options.wide or options.seeds):match "^(%d+)%-?(%d*)$"
   run_seeds(tonumber(first), tonumber(last) or tonumber(first), math.huge, options.wide ~= nil)

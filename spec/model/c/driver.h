@@ -75,6 +75,7 @@ struct driver {
     struct myco *nodes[NODES_MAX + 1];
     unsigned runs[NODES_MAX + 1];
     unsigned running_calls, running_threads;
+    bool has_ended;
 };
 
 extern struct driver driver;

@@ -90,7 +90,9 @@ void record_print(struct record *record, const char *kind, unsigned id)
     char subject[16];
     snprintf(subject, sizeof subject, "%u", id);
     fclose(record->stream);
-    print_line(kind, subject, record->text);
+    /* What the handles report while the cluster is torn down is no part of the history. */
+    if (!__atomic_load_n(&driver.has_ended, __ATOMIC_ACQUIRE))
+        print_line(kind, subject, record->text);
     free(record->text);
 }
 

@@ -8,7 +8,9 @@
 
 static const char processor_source[] =
     "return { kind = 'processor', doc = 'Appends.', process = { concat = function(value, suffix)"
-    " return (value or '') .. suffix, value or '' end } }";
+    " return (value or '') .. suffix, value or '' end },"
+    " examples = { { given = { name = 'concat', args = 'a' },"
+    " expect = function(a) return a.result == '' end } } }";
 
 uint64_t ttl_of(const struct call *call)
 {

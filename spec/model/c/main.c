@@ -399,6 +399,7 @@ static void report_stalls(void *unused)
 /* Crashes the nodes first, which ends the workers, and frees them when no thread uses them. */
 static void shut_down(void)
 {
+    __atomic_store_n(&driver.has_ended, true, __ATOMIC_RELEASE);
     for (unsigned i = 0; driver.nodes[i + 1]; i++)
         (void)myco_test_crash(driver.test, i, NULL); /* It fails if the node is already down. */
     __atomic_store_n(&is_ending, true, __ATOMIC_RELEASE);

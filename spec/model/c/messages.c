@@ -8,8 +8,9 @@ struct myco_slice header_of(const struct myco_msg *msg)
     struct myco_header header;
     struct myco_slice value = {0};
     size_t at = 0;
-    if (USE(myco_msg_header_next)(msg, &at, &header)) USE(myco_msg_header)(msg, "Trace", &value);
-    return value;
+    bool has_header =
+        USE(myco_msg_header_next)(msg, &at, &header) && USE(myco_msg_header)(msg, "Trace", &value);
+    return has_header ? value : myco_str(NULL);
 }
 
 /* The subscription may be draining, or its opening may not be reported yet. */

@@ -2,8 +2,6 @@
 
 local M <const> = {}
 
-M.NAMES = { "c-blocking", "c-async", "c-queue", "lua", "go" }
-
 -- An entry is `VERB`, `VERB.ARGUMENT`, or `*.ARGUMENT` for an argument of any verb.
 local MISSING <const> = {
   c = [[update hash_incr work.limit consume.parallel lookup_one overview request.header barrier.leave]],
@@ -11,8 +9,8 @@ local MISSING <const> = {
   -- A node on its own thread, as in the test kit, cannot call Lua functions. The binding "lua-main" has other nodes.
   ["lua on a thread"] = "loader writer",
   go = [[try_get take_job *.cancel append swap take expire process processor update edit elements hash_incr *.initial
-    *.version_min watch.keys_only subscribe.window writer_flush alter reshard reshard_cancel drain backup raft_transfer sync flush
-    gather publish_later cancel_later cron_message cron_pause cron_resume cron_fire request.header list retry_job push.at
+    *.version_min watch.keys_only watch_token subscribe.window writer_flush alter reshard reshard_cancel drain backup raft_transfer sync flush
+    gather publish_later cancel_later cron_message cron_pause cron_resume cron_fire request.header list retry_job
     cron_job.missed work.limit stream_batch stream_sequenced producer_info delete_producer select stream_count
     subject_counts purge trim delete_message commit_offset delete_group stream_info stream_publish.ttl
     stream_publish.rollup stream_publish.if_subject_last stream_publish.if_last_id consume.pull consume.pending

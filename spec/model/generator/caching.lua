@@ -54,7 +54,7 @@ function M.audit(g)
     g:add("put", { septum = g.written_septum, key = tag .. "last", value = value })
     g:direct("await", { word = "written-" .. value })
   end
-  for _, handle in ipairs(g:open_handles "writer") do g:close(handle) end
+  g:close_all "writer"
   g:add("writer_remove", { septum = g.written_septum, name = "w" })
 end
 

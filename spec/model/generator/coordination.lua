@@ -62,11 +62,17 @@ local function overview(g) g:add(g:pick { "sync", "overview" }, { timeout = g:ti
 
 M.steps = { lock, lock, lock, release, barrier, campaign, campaign, observe, transfer, advertise, health, lookup, overview }
 
+-- A request that waits for a lock must get its result, whatever happens to its node.
+function M.occupy(g)
+  for _ = 1, 2 do
+    g.node = g:between(1, g.nodes)
+    g:open("lock", { name = "d1", permits = 1, wait = 1000, nowait = true })
+  end
+end
+
 -- Once everything is closed, each lock must be free, a new candidate must win, and only a new service may be listed.
 function M.audit(g)
-  for _, verb in ipairs { "lock", "campaign", "advertise", "channel" } do
-    for _, handle in ipairs(g:open_handles(verb)) do g:close(handle) end
-  end
+  for _, verb in ipairs { "lock", "campaign", "advertise", "channel" } do g:close_all(verb) end
   for _, name in ipairs(names.SHARED) do
     for _ = 1, PERMITS[name] do g:open("lock", { name = name, permits = PERMITS[name], wait = 20000 }) end
     g:direct("await", { word = "gained-" .. g:open("campaign", { name = name }).id })

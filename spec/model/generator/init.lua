@@ -8,9 +8,10 @@ local programs <const> = require "spec.model.program"
 
 local M <const> = {}
 
--- A feature has `steps`, and optionally `setup`, `restore` (reopens handlers for the remaining work) and `audit`.
+-- A feature has `steps`, and optionally `setup`, `occupy` (makes handlers busy just before an operator acts), `restore`
+-- (opens handlers for the remaining work) and `audit`.
 local FEATURES <const> = {}
-for i, name in ipairs { "keys", "caching", "streams", "messages", "jobs", "coordination" } do
+for i, name in ipairs { "keys", "caching", "messages", "streams", "jobs", "coordination" } do
   FEATURES[i] = require("spec.model.generator." .. name)
 end
 
@@ -89,6 +90,13 @@ function Generator:open_handles(verb)
   return found
 end
 
+--- Closes all handles that a verb has opened. That includes those whose earlier close may have been skipped.
+function Generator:close_all(verb)
+  for _, handle in ipairs(self.handles) do
+    if handle.verb == verb and not (handle.is_closed and self.is_sequential) then self:close(handle) end
+  end
+end
+
 --- Adds a call on a handle, unless it is nil. A callback may use only the handles of its own node.
 function Generator:use(handle, verb, args)
   if not handle then return nil end
@@ -147,7 +155,8 @@ local function run_hooks(g, features, name)
   end
 end
 
-local function run_round(g, steps, count, operation)
+local function run_round(g, features, steps, count, operation)
+  if operation then run_hooks(g, features, "occupy") end
   for _ = 1, count do
     run_step(g, g:pick(steps))
     -- The pauses spread the calls over the time that the operation takes.
@@ -182,7 +191,7 @@ function M.generate(options)
   g:direct "settle"
   local count <const> = options.steps or 120
   for first = 1, count, STEPS_PER_ROUND do
-    run_round(g, steps, math.min(STEPS_PER_ROUND, count - first + 1), table.remove(operations, 1))
+    run_round(g, features, steps, math.min(STEPS_PER_ROUND, count - first + 1), table.remove(operations, 1))
   end
   run_hooks(g, FEATURES, "restore")
   g:direct "settle"

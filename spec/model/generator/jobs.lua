@@ -29,7 +29,7 @@ function M.job_args(g)
     queue = queue, job = g:value("j", actions, g:size()), id = id, job_key = g:maybe(50, "k1", "k2"),
     priority = g:maybe(20, 1, 5), retries = g:maybe(25, 0, 1, 8), successor = id and g:maybe(10),
     backoff = g:maybe_racy(60, 20) or 5 * names.MINUTE,
-    job_timeout = g.has_faults and g:maybe(40, 400) or g:maybe(20, 10 * names.MINUTE),
+    job_timeout = g.has_faults and g:maybe(50, 400) or g:maybe(20, 10 * names.MINUTE),
   }
   if g:chance(15) then args[g:pick { "delay", "at" }] = 10 * names.MINUTE end
   return args
@@ -92,6 +92,17 @@ local function manage_schedule(g)
 end
 
 M.steps = { push, push, push, push, push, pipeline, work, work, work, take, manage_job, pause, list, cron, manage_schedule }
+
+function M.occupy(g)
+  local queue <const> = g:pick(QUEUES)
+  for node = 1, 3 do
+    g.node = node
+    if g:chance(70) then work(g, queue) end
+    local args <const> = M.job_args(g)
+    args.queue, args.job, args.delay, args.at = queue, g:value("j", g:pick { "o", "N" }), nil, nil
+    g:add("push", args)
+  end
+end
 
 function M.restore(g)
   for _, queue in ipairs(QUEUES) do

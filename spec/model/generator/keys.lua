@@ -10,17 +10,20 @@ local FIELDS <const> = { "f", "g", "h" }
 
 local function spec(...) return (table.concat({ ... }, " "):gsub("%s+", " "):gsub(" $", "")) end
 
-local function common_options(g)
-  return spec("types=yes shards=" .. g:between(1, 4), g:option(25, "ttl=1h"), g:option(25, "read=local", "read=near"),
+local function common_options(g, name)
+  return spec(name == g.collections_septum and "types=yes" or "", "shards=" .. g:between(1, 4), g:option(25, "ttl=1h"), g:option(25, "read=local", "read=near"),
     g:option(20, "compression=zstd compression_min=64"), g:option(10, "idle=1h"))
 end
 
 function M.setup(g)
+  -- A septum with collections cannot be resharded.
+  g.collections_septum = g:pick { "d1", "c1", "c1" }
+  g.resharded_septum = g.collections_septum == "d1" and "c1" or "d1"
   local replicas <const> = g.nodes < 3 and "" or g:option(40, "replicas=2", "replicas=2 min_in_sync=2")
-  local durable <const> = spec("kind=durable", common_options(g), replicas, g:option(20, "replica_reads=no"),
+  local durable <const> = spec("kind=durable", common_options(g, "d1"), replicas, g:option(20, "replica_reads=no"),
     g.has_store and g:maybe_racy(15, "level=object") or g:option(20, "level=replicated"))
   g.cache_evicts = g:maybe_racy(20)
-  local cache <const> = spec("kind=cache", common_options(g),
+  local cache <const> = spec("kind=cache", common_options(g, "c1"),
     g.cache_evicts and "entries=12 " .. g:pick { "eviction=lru", "eviction=lfu" } or "")
   g:add("septum", { name = "d1", spec = durable })
   g:add("septum", { name = "c1", spec = cache })
@@ -33,8 +36,8 @@ local function pick_septum(g) return g:pick { "d1", "d1", "c1" } end
 local function pick_ttl(g, percent) return g:maybe(percent, 10 * names.MINUTE, 60 * names.MINUTE, "never") end
 
 -- Returns the arguments that every operation on one key has.
-local function target(g, suffixes)
-  local septum <const> = pick_septum(g)
+local function target(g, suffixes, septum)
+  septum = septum or pick_septum(g)
   return {
     septum = septum, key = g:pick(names.TAGS) .. g:pick(suffixes), timeout = g:timeout(),
     fence = septum == "d1" and g:fence() or nil,
@@ -138,7 +141,7 @@ local function count(g) g:add("count", { septum = pick_septum(g), prefix = g:may
 
 local function collection_target(g)
   local kind <const> = g:pick(TYPES)
-  local args <const> = target(g, { kind })
+  local args <const> = target(g, { kind }, g.collections_septum)
   args.type, args.key = kind, g:pick { "{a}", "{a}", "{b}" } .. kind
   return args
 end
@@ -172,7 +175,7 @@ local function elements(g)
 end
 
 local function hash_incr(g)
-  g:add("hash_incr", { septum = pick_septum(g), key = "{a}hash", type = "hash", field = "n", delta = g:between(1, 5) })
+  g:add("hash_incr", { septum = g.collections_septum, key = "{a}hash", type = "hash", field = "n", delta = g:between(1, 5) })
 end
 
 local function watch(g, previous)
@@ -205,8 +208,8 @@ function M.audit(g)
   for _, septum in ipairs(g.inventory.septa) do
     g:add("scan", { septum = septum })
     g:add("count", { septum = septum })
-    for _, kind in ipairs(TYPES) do g:add("elements", { septum = septum, key = "{a}" .. kind, type = kind }) end
   end
+  for _, kind in ipairs(TYPES) do g:add("elements", { septum = g.collections_septum, key = "{a}" .. kind, type = kind }) end
 end
 
 return M

@@ -96,6 +96,11 @@ local function send(g)
   g:use(handle, g:pick { "send", "send", "send", "channel_nodes" }, { value = g:value "m" })
 end
 
+function M.occupy(g)
+  subscribe(g)
+  g:direct "settle"
+end
+
 M.steps = {
   subscribe, subscribe, subscribe, publish, publish, publish, burst, burst, request, drain, publish_later, manage_delayed, cron,
   transact, transact, transact, channel, send,

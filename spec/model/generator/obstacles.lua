@@ -71,7 +71,7 @@ table.sort(NAMES)
 
 function M.add(g, is_wide)
   g.node = g:between(1, 3)
-  local name <const> = is_wide and "outbox" or g:maybe(50, table.unpack(NAMES))
+  local name <const> = is_wide and "outbox" or g:maybe(60, table.unpack(NAMES))
   local word, remove_obstacle
   if name then word, remove_obstacle = OBSTACLES[name](g) end
   g:direct("doctor", { node = g.node, word = word })

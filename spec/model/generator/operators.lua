@@ -56,7 +56,7 @@ local function drain(g)
 end
 
 local function reshard(g)
-  local name <const> = g:pick(g.inventory.septa)
+  local name <const> = g.resharded_septum
   pause(g)
   manage(g, "reshard", { name = name, shards = g:between(1, 5) })
   if g:chance(25) then manage(g, "reshard_cancel", { name = name }) end

@@ -152,13 +152,17 @@ local function fetch(g)
   for _, handle in ipairs(g:open_handles "consume") do
     if handle.args.pull then pullers[#pullers + 1] = handle end
   end
-  local handle <const> = g:pick(pullers)
-  if not handle then return consume(g, true) end
+  local handle = g:pick(pullers)
+  if not handle then
+    consume(g, true)
+    handle = g.handles[#g.handles]
+  end
+  if not handle.args.pull then return end
   local nowait <const> = g:maybe_racy(50)
   g:use(handle, "fetch", { count = g:between(1, 5), wait = nowait and 200 or g:maybe_racy(50, 20), nowait = nowait })
   if not nowait then return end
   local stream <const> = handle.args.stream
-  g:add("stream_publish", { stream = stream, subject = names.SUBJECTS_BY_STREAM[stream][1], value = g:value "m" })
+  if g:chance(60) then g:add("stream_publish", { stream = stream, subject = names.SUBJECTS_BY_STREAM[stream][1], value = g:value "m" }) end
   if g:chance(60) then g:close(handle) end
 end
 
@@ -166,6 +170,18 @@ M.steps = {
   publish, publish, publish, publish, pipeline, pipeline, publish_batch, publish_sequenced, read, read, query, query, delete,
   named_reader, consume, consume, consume, fetch, fetch,
 }
+
+function M.occupy(g)
+  for _ = 1, 2 do
+    g.node = g:between(1, g.nodes)
+    consume(g)
+  end
+  for _, stream in ipairs(STREAMS) do
+    for _, actions in ipairs { "o", "s", "s" } do
+      g:add("stream_publish", { stream = stream, subject = names.SUBJECTS_BY_STREAM[stream][1], value = g:value("m", actions) })
+    end
+  end
+end
 
 function M.restore(g)
   for _, handle in ipairs(g:open_handles "consume") do

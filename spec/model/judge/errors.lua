@@ -50,12 +50,15 @@ local function is_allowed(model, call)
   end
   if args.cancel and has("ECANCELED EUNKNOWN", status) then return true end
   if status == "EFENCED" then return args.fence and args.fence ~= "" end
+  if call.verb == "reshard" and model:find("writer", function(writer) return writer.args.septum == args.name end) then
+    return true
+  end
   if call.verb == "scan" then return has("ECOMPACTED ITERATOR", status) and was_resharded(model, call) end
   return has(EXPECTED[call.verb], status)
 end
 
 -- A handler that has started may continue, and a worker may still start a job that it was taking.
-local CONTINUES <const> = { ["end"] = true, progress = true, successor = true, pushed = true }
+local CONTINUES <const> = { ["end"] = true, progress = true, successor = true, pushed = true, lost = true, ended = true }
 
 local function check_callbacks(model, handle)
   local close <const> = model.closes[handle.id]

@@ -43,6 +43,14 @@ local function job_of(model, worker, event)
   return model.jobs[event.id] or add_job(model, schedule, event.id, { id = event.id, due_ms = instant, pushed = event.index })
 end
 
+-- Without faults, only a cancellation or the stop of the worker's node keeps an outcome from being stored.
+local function check_report(model, worker, event)
+  if event.status ~= "ENOTFOUND" and model:is_calm(event.index) and event.index < model:node_stopping(worker)
+    and not model:find("crash cut", function() return true end) then
+    model.report("job-report", worker, "the report of an outcome failed with %s", event.status)
+  end
+end
+
 local function read_events(model)
   local running <const> = {}
   for _, event in ipairs(model.history.events) do
@@ -60,6 +68,11 @@ local function read_events(model)
     elseif key and event.kind == "end" then
       local attempt <const> = table.remove(running[key], 1)
       attempt.finish, attempt.finish_ms, attempt.outcome = event.index, event.ms, event.outcome
+      if event.may_return and event.outcome ~= "ok" and model:closing(worker) < model:settled(event.index) then
+        attempt.is_uncertain = true
+      end
+    elseif key and event.kind == "reported" and event.status ~= "OK" then
+      check_report(model, worker, event)
     elseif key and event.kind == "successor" then
       add_job(model, worker, event.value, { args = {}, queue = worker.args.queue, id = event.id, start = event.index, due_ms = event.ms, pushed = NEVER, parent = running[key][1] })
     elseif key and event.kind == "pushed" then
@@ -80,7 +93,7 @@ end
 -- Returns whether an attempt was valid until its outcome was stored: neither a timeout nor its node's stop ended it.
 local function is_valid(model, attempt)
   local reported <const> = model:settled(attempt.finish)
-  return not attempt.job.may_time_out and model:is_calm(reported) and model:node_stopping(attempt.worker) > reported
+  return not attempt.job.may_time_out and not attempt.is_uncertain and model:is_calm(reported) and model:node_stopping(attempt.worker) > reported
 end
 
 local function has_rival(model, job)

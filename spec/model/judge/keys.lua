@@ -52,6 +52,7 @@ local function add(model, call, changes, status)
 end
 
 local function from_args(call, verb)
+  if call.result.blind and call.status == "OK" then call.result.status = "DONE" end
   return setmetatable({ verb = verb, seen = call.result }, { __index = call.args })
 end
 
@@ -201,9 +202,10 @@ local function check_unit(model, operations)
   end)
   model.is_inconclusive = model.is_inconclusive or verdict == "inconclusive"
   if verdict ~= "violated" then return end
-  local key <const> = stuck.changes[1].key
-  model.report("linearizable", stuck.call, "no order of the operations explains this result for %s; the key may be %s", key,
-    entries.describe(state[key]))
+  local descriptions <const> = {}
+  for i, key in ipairs(keys) do descriptions[i] = key .. " is " .. entries.describe(state[key]) end
+  model.report("linearizable", stuck.call, "no order of the operations explains this result; before it, possibly\n  %s",
+    table.concat(descriptions, "\n  "))
 end
 
 -- A count that directly follows a scan of a resting cluster must agree with it.

@@ -30,7 +30,9 @@ local function read_events(model, subscription)
   local order <const>, args <const> = {}, subscription.args
   subscription.received, subscription.missed, subscription.ended = {}, 0, model:closing(subscription)
   for _, event in ipairs(subscription.events) do
-    local origin <const> = event.kind == "message" and model.trace(subscription, event, event.index, event.ms)
+    -- Wildcards also match the reserved subjects of the cluster's own messages.
+    local origin <const> = event.kind == "message" and not event.subject:find "^_" and model.trace(subscription, event, event.index, event.ms)
+    if event.kind == "ended" then subscription.ended = math.min(subscription.ended, event.index) end
     if event.kind == "gap" then
       subscription.missed = subscription.missed + event.missed
       if event.ended then subscription.ended = math.min(subscription.ended, event.index) end

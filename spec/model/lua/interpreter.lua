@@ -47,11 +47,10 @@ end
 function Driver:api(class, object)
   return setmetatable({}, { __index = function(_, method)
     return function(_, ...)
-      local name <const> = class .. ":" .. method
-      self:note_use(name)
+      self:note_use(class .. ":" .. method)
       for _, argument in pairs { ... } do
         for option in pairs(type(argument) == "table" and argument or {}) do
-          if type(option) == "string" and option:find "^[%l_]+$" then self:note_use(name .. "." .. option) end
+          if type(option) == "string" and option:find "^[%l_]+$" then self:note_use(class .. "." .. option) end
         end
       end
       return object[method](object, ...)
@@ -96,10 +95,9 @@ local function open_store(self, call, class, name)
   local node <const> = call.node
   self.stores[node] = self.stores[node] or {}
   if self.stores[node][name] then return self.stores[node][name] end
-  local store, message, code
-  if class == "septum" then store, message, code = node.mycel:septum(name) else
-    store, message, code = node.cytoplasm:stream(name)
-  end
+  local subsystem <const> = class == "septum" and node.mycel or node.cytoplasm
+  local is_open <const>, store <const>, message <const>, code <const> = pcall(subsystem[class], subsystem, name)
+  if not is_open then return nil, store, "ECLOSED" end
   self.stores[node][name] = store and self:api(class, store)
   return self.stores[node][name], message, code
 end
@@ -160,7 +158,9 @@ function Driver:call(line) return start(self, line)() end
 function Driver:call_counted(line, finish)
   self.running = self.running + 1
   local ok <const>, message <const> = xpcall(finish or function() self:call(line) end, debug.traceback)
-  if not ok then self:record("return", line.id, { status = "RAISED", message = tostring(message) }) end
+  -- A call on a node that the program has closed raises an error.
+  local status <const> = not ok and (tostring(message):find("the node is closed", 1, true) and "ECLOSED" or "RAISED")
+  if status then self:record("return", line.id, { status = status, message = status == "RAISED" and tostring(message) or nil }) end
   self.running = self.running - 1
 end
 
@@ -230,7 +230,9 @@ function Driver:run(program)
   stall_task:cancel()
 end
 
+--- Stops the cluster. What its handles report meanwhile is no part of the history.
 function Driver:close()
+  self.write = function() end
   if self.cluster then
     if not self.keeps_data then self.cluster:stop() end
     for _, node in ipairs(self.cluster.nodes) do node:close() end -- The audit is over, so the result has no meaning.

@@ -8,7 +8,8 @@ local M <const> = {}
 local flag <const>, found <const>, result <const> = convert.flag, convert.found, convert.result
 
 local PROCESSOR <const> = [[return { kind = "processor", doc = "Appends.", process = {
-  concat = function(value, suffix) return (value or "") .. suffix, value or "" end } }]]
+  concat = function(value, suffix) return (value or "") .. suffix, value or "" end },
+  examples = { { given = { name = "concat", args = "a" }, expect = function(a) return a.result == "" end } } }]]
 
 local function ttl_of(args) return args.ttl ~= "never" and convert.duration(args.ttl) end
 

@@ -38,7 +38,6 @@ struct service_lookup {
 
 static bool has_tag(const msgpack_object *offer, const char *tag)
 {
-    if (!*tag) return true;
     const msgpack_object *tags = myco_doc_get(offer, "tags");
     bool is_list = tags && tags->type == MSGPACK_OBJECT_ARRAY;
     for (uint32_t i = 0; is_list && i < tags->via.array.size; i++)
@@ -69,13 +68,22 @@ static bool is_registrant_alive(struct myco_core *core, uint64_t node, const msg
            (member->state == MYCO_MEMBER_ALIVE || member->state == MYCO_MEMBER_SUSPECT);
 }
 
+/* The members of a channel are registered under its name, with the tag "channel" and no address.
+ * They are not instances of a service that has the same name. */
+static bool is_selected(const struct service_lookup *lookup, const msgpack_object *offer)
+{
+    if (*lookup->tag) return has_tag(offer, lookup->tag);
+    return !*lookup->name || !has_tag(offer, "channel") ||
+           !myco_doc_equals_str(myco_doc_get(offer, "address"), "");
+}
+
 static bool offer_matches(const struct service_lookup *lookup, const struct myco_scan_item *item)
 {
     msgpack_unpacked offer;
     msgpack_unpacked_init(&offer);
     size_t offset = 0;
     int rc = msgpack_unpack_next(&offer, item->value.data, item->value.size, &offset);
-    bool is_match = rc == MSGPACK_UNPACK_SUCCESS && has_tag(&offer.data, lookup->tag) &&
+    bool is_match = rc == MSGPACK_UNPACK_SUCCESS && is_selected(lookup, &offer.data) &&
                     is_registrant_alive(lookup->core, node_id_from_key(item->key), &offer.data);
     msgpack_unpacked_destroy(&offer);
     return is_match;

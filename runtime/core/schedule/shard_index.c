@@ -203,10 +203,22 @@ void core_timed_announce_cancellation(struct myco_core *core, const char *queue,
     core_publish_notice(core, MYCO_BUS_NOW, &msg);
 }
 
+/* A subscription whose wildcards match the queue's subject does not belong to a worker. */
+static void note_worker(const struct myco_bus_interest *interest, void *data)
+{
+    const struct myco_slice pattern = interest->pattern;
+    bool *has_worker = data;
+    if (!memchr(pattern.data, '*', pattern.size) && !memchr(pattern.data, '>', pattern.size))
+        *has_worker = true;
+}
+
 bool core_queue_has_worker(struct myco_core *core, const char *queue)
 {
     char subject[MYCO_SUBJECT_SIZE_MAX + 1];
-    return myco_bus_count_receivers(core->bus, format_job_subject(subject, queue)) > 0;
+    bool has_worker = false;
+    myco_bus_each_matching_interest(
+        core->bus, format_job_subject(subject, queue), note_worker, &has_worker);
+    return has_worker;
 }
 
 /* A local worker can take a job during the publish, which may free the queue or the index. */

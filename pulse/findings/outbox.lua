@@ -1,4 +1,4 @@
--- Rules of `pulse doctor` for items that wait for a stream or queue: in outboxes, or as delayed messages.
+-- Rules of `pulse doctor` for items that are stuck: in outboxes, as delayed messages, or in a consumer group.
 
 local text <const> = require "mycorrizal.text"
 
@@ -57,6 +57,14 @@ function M.node.delayed_rejected(report, node)
   if not node.checkup or node.checkup.metrics.mycorrizal_timed_rejected ~= 1 then return end
   report("problem", "a stream or queue rejects delayed or scheduled items that are due, because it is full or they "
     .. "are too large", "raise the limit that the node's log names, or cancel the overdue items in `pulse delayed`")
+end
+
+function M.node.message_failing(report, node)
+  for _, entry in ipairs(node.health and node.health.failing_messages or {}) do
+    report("warning", ("the consumer group %s of the stream %s has failed %d times on offset %d of partition %d")
+      :format(entry.group, entry.stream, entry.failures, entry.offset, entry.partition),
+      "fix the handler, whose error is in its node's log, or set the consumer options `retries` and `dead_letters`")
+  end
 end
 
 return M

@@ -181,3 +181,5 @@ uint64_t myco_group_ack_floor(const struct myco_group *group);
 /* Counts the messages that are in flight, await a retry or their turn, or are out of attempts. */
 uint32_t myco_group_pending_count(const struct myco_group *group);
 void myco_group_get_counts(const struct myco_group *group, struct myco_group_counts *counts);
+/* Returns how often the oldest pending message has failed, and its offset. Both are 0 without one. */
+uint32_t myco_group_oldest_failures(const struct myco_group *group, uint64_t *offset);

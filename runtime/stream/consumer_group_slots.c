@@ -109,3 +109,11 @@ void myco__group_find_in_flight(
         myco_offsets_add(found, offset, offset, NULL);
     }
 }
+
+uint32_t myco_group_oldest_failures(const struct myco_group *group, uint64_t *offset)
+{
+    struct myco_offset_run oldest = myco_offsets_find_run(&group->slots, 1);
+    const struct myco__slot *slot = oldest.value;
+    *offset = oldest.first;
+    return slot ? slot->status.failure_count : 0;
+}

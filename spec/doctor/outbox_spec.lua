@@ -1,4 +1,4 @@
--- A row of doctor's fault matrix: an outbox whose stream is full.
+-- Rows of doctor's fault matrix: outboxes, delayed messages and consumer groups that are stuck.
 
 local helper <const> = require "spec.support.helper"
 local matrix <const> = require "spec.support.fault_matrix"
@@ -58,6 +58,26 @@ describe("pulse doctor", function()
       metric = { name = "mycorrizal_timed_rejected" },
       repair = function(cluster) pulse(cluster, "a", "septum", "alter", "events", "message_size=1KiB") end,
       verify = function(cluster) assert.matches(("x"):rep(99), pulse(cluster, "a", "replay", "events")) end,
+    }
+  end)
+
+  it("diagnoses a message on which a consumer group keeps failing", function()
+    local FETCH <const> = [[
+      local options = { order = "all", backoff = "1ms", backoff_max = "1ms" }
+      local consumer <close> = assert(node.cytoplasm:stream("events"):consume("billing", options))
+      for _ = 1, %d do assert(consumer:fetch(1, { wait = "10s" }))[1]:%s() end
+    ]]
+    matrix.run {
+      name = "a message that keeps failing",
+      nodes = { "a" },
+      inject = function(cluster)
+        pulse(cluster, "a", "-e", [[assert(node.cytoplasm:stream("events", {}):publish("paid", 1))]])
+        pulse(cluster, "a", "-e", FETCH:format(11, "nack"))
+      end,
+      code = "message_failing",
+      finding = "^the consumer group billing of the stream events has failed 1%d times on offset 1 of partition 0$",
+      metric = { name = "mycorrizal_stream_lag" },
+      repair = function(cluster) pulse(cluster, "a", "-e", FETCH:format(1, "ack")) end,
     }
   end)
 end)

@@ -1,6 +1,6 @@
 /* The inspection topic "health": which shards this node cannot use, which operations failed
  * recently, which write-behind writers and outboxes have a backlog, what hinders new replicas,
- * which links are broken, and which control loops are stalled. */
+ * which messages keep failing, which links are broken, and which control loops are stalled. */
 #include "consensus/state/policy_msgpack.h"
 #include "core/client/recent_failures.h"
 #include "core/inspect/inspect.h"
@@ -10,6 +10,7 @@
 #include "core/replication/replication.h"
 #include "core/serve/write_behind_backlog.h"
 #include "core/shards/replicas.h"
+#include "core/stream/stream.h"
 
 /* Why operations on a shard would fail now, in the order in which an operation meets them. */
 enum outage_cause {
@@ -139,7 +140,9 @@ static void pack_write_behind_backlogs(struct myco_core *core, msgpack_packer *p
 
 void inspect_health(struct myco_core *core, msgpack_packer *pack)
 {
-    msgpack_pack_map(pack, 7);
+    msgpack_pack_map(pack, 8);
+    myco_pack_str(pack, "failing_messages");
+    core_streams_pack_failing_messages(core, pack);
     myco_pack_str(pack, "broken_links");
     core_pack_broken_links(core, pack);
     myco_pack_str(pack, "stalled_loops");

@@ -6,7 +6,9 @@
 #include "core/stream/segments.h"
 #include "stream/consumer_group.h"
 
-#define INSPECT_WAIT_MS 200
+#define INSPECT_WAIT_MS       200
+#define FAILURES_REPORTED_MIN 10 /* With the default backoff, these take five minutes. */
+#define REPORTED_GROUPS_MAX   16
 
 static uint64_t group_lag(const struct core_group *group, struct myco_group_counts *counts)
 {
@@ -91,6 +93,36 @@ void core_partition_inspect(
     myco_pack_key_u64(&pack, "first_ms", first_ms);
     myco_pack_str(&pack, "groups");
     pack_groups(&pack, partition, only_group);
+}
+
+/* Returns how many groups have a message that keeps failing, and packs them unless `pack` is NULL. */
+static uint32_t pack_failing_messages(struct myco_core *core, msgpack_packer *pack)
+{
+    uint32_t count = 0;
+    MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
+        const struct myco_septum_record *stream = core_septum_of(replica);
+        if (!stream || !replica->partition) continue;
+        MYCO_LIST_EACH_OF (struct core_group, group, &replica->partition->groups, link) {
+            uint64_t offset;
+            uint32_t failures = myco_group_oldest_failures(group->state, &offset);
+            if (failures < FAILURES_REPORTED_MIN || count == REPORTED_GROUPS_MAX) continue;
+            count++;
+            if (!pack) continue;
+            msgpack_pack_map(pack, 5);
+            myco_pack_key_str(pack, "stream", stream->name);
+            myco_pack_key_str(pack, "group", group->name);
+            myco_pack_key_u64(pack, "partition", replica->index);
+            myco_pack_key_u64(pack, "offset", offset);
+            myco_pack_key_u64(pack, "failures", failures);
+        }
+    }
+    return count;
+}
+
+void core_streams_pack_failing_messages(struct myco_core *core, msgpack_packer *pack)
+{
+    msgpack_pack_array(pack, pack_failing_messages(core, NULL));
+    pack_failing_messages(core, pack);
 }
 
 static void report_lag(struct core_replica *replica, uint64_t lag)

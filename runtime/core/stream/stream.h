@@ -240,6 +240,8 @@ void core_consumers_schedule(struct myco_core *core); /* Lets paused consumers c
 void core_partition_update_metrics(struct core_replica *replica);
 /* Packs the inspect topic `consumer_lag`: the lag of each group on this node's primaries. */
 void core_consumer_lag_pack(struct myco_core *core, struct msgpack_packer *pack);
+/* Packs an array of this node's consumer groups whose oldest message keeps failing. */
+void core_streams_pack_failing_messages(struct myco_core *core, struct msgpack_packer *pack);
 /* Returns an estimate of the memory that the partition's subject index uses, or 0. */
 uint64_t core_partition_index_memory(const struct core_replica *replica);
 /* Tells the backup that the consumer groups may have moved messages to dead-letter streams. */

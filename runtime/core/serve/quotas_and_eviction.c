@@ -112,15 +112,23 @@ uint64_t core_idle_limit_ms(const struct myco_septum_options *options)
     return options->idle_ms + (report_ms ? report_ms + MS_PER_SECOND : 0);
 }
 
+/* Until the first maintenance of a new replica, or after the option `idle` is set, no entry has a
+ * last use, and `usage_tracked_since_ms` is out of date. */
+uint64_t core_key_idle_ms(
+    const struct core_replica *replica, const struct myco_table_item *item, uint64_t now_ms)
+{
+    const struct myco_table *table = myco_shard_table(replica->shard);
+    if (!myco_table_tracks_usage(table)) return 0;
+    return min_u64((uint64_t)myco_table_idle_seconds(table, item) * MS_PER_SECOND,
+        now_ms - min_u64(replica->usage_tracked_since_ms, now_ms));
+}
+
 static bool is_idle(const struct core_replica *replica, const struct myco_septum_options *options,
     const struct myco_table_item *item)
 {
     if (!options->idle_ms) return false;
-    uint64_t now_ms = core_expiry_now(replica);
-    uint64_t tracking_duration_ms = now_ms - min_u64(replica->usage_tracked_since_ms, now_ms);
-    uint64_t idle =
-        (uint64_t)myco_table_idle_seconds(myco_shard_table(replica->shard), item) * MS_PER_SECOND;
-    return min_u64(idle, tracking_duration_ms) >= core_idle_limit_ms(options) + MS_PER_SECOND &&
+    uint64_t idle_ms = core_key_idle_ms(replica, item, core_expiry_now(replica));
+    return idle_ms >= core_idle_limit_ms(options) + MS_PER_SECOND &&
            !core_backlog_is_unwritten(replica, item);
 }
 

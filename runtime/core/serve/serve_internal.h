@@ -81,6 +81,9 @@ const char *core_fence_describe_status(
 
 /* Returns the idle expiry time, plus a margin for reads that replicas have not reported yet. */
 uint64_t core_idle_limit_ms(const struct myco_septum_options *options);
+/* Returns how long a key has been unused, but no longer than this primary has tracked that. */
+uint64_t core_key_idle_ms(
+    const struct core_replica *replica, const struct myco_table_item *item, uint64_t now_ms);
 /* Reserves space for a group of writes, evicting if necessary. Fails with ETOOBIG, ENOSPC (the
  * septum is full), ENOMEM (a node is near its memory limit) or EFULL (space will be free soon). */
 int core_limits_reserve_space(struct myco_core *core, struct core_replica *replica,

@@ -55,10 +55,7 @@ static uint64_t deadline_ms(const struct sweep_sample *sample, const struct myco
     uint64_t due_ms = myco_item_deadline_ms(item);
     if (!due_ms) due_ms = UINT64_MAX;
     if (!replica->expiry.idle_ms) return due_ms;
-    uint64_t idle_ms =
-        (uint64_t)myco_table_idle_seconds(myco_shard_table(replica->shard), item) * 1000;
-    uint64_t tracked_ms = sample->now_ms - min_u64(replica->usage_tracked_since_ms, sample->now_ms);
-    uint64_t last_used_ms = sample->now_ms - min_u64(idle_ms, tracked_ms);
+    uint64_t last_used_ms = sample->now_ms - core_key_idle_ms(replica, item, sample->now_ms);
     return min_u64(due_ms, last_used_ms + replica->expiry.idle_ms + IDLE_SLACK_MS);
 }
 

@@ -295,6 +295,26 @@ static void test_restart(void)
     delete_key_septum();
 }
 
+/* Entries have no time of last use until the shard's next maintenance, which the sweep precedes. */
+static void test_untracked_idle_time(void)
+{
+    struct answer answer = {0};
+    create_key("", ways);
+    run_for(10000);
+    myco_core_septum_alter(
+        core_of(0), septum_name, MYCO_CORE_ANY_VERSION, "idle=5s", 0, on_answer, &answer);
+    require(&answer, "alter the septum");
+    run_for(1000);
+    ok(!by_get(0), "a key's idle time begins when the option is set");
+    delete_key_septum();
+
+    create_key("idle=1h", ways);
+    restart_all_nodes();
+    run_for(1000);
+    ok(!by_get(0), "a key's idle time begins again after a restart");
+    delete_key_septum();
+}
+
 static const struct myco_reshard *resharding(unsigned host)
 {
     return myco_state_septum_named(core_of(host)->state, septum_name)->reshard;
@@ -358,6 +378,7 @@ int main(void)
     test_fast_replica(&(struct way){"get", by_get});
     test_fast_replica(&(struct way){"direct get", by_direct_get});
     test_restart();
+    test_untracked_idle_time();
     test_resharding();
     test_live_key();
     scenario_stop();

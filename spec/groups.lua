@@ -184,7 +184,8 @@ local groups <const> = {
     tests = [[
       spec/end_to_end/backup_damage_spec.lua spec/end_to_end/backup_history_spec.lua
       spec/end_to_end/recover_spec.lua spec/end_to_end/recover_backup_spec.lua spec/end_to_end/store_identity_spec.lua
-      spec/end_to_end/store_rollback_spec.lua spec/pulse/restore_spec.lua spec/end_to_end/rollback_spec.lua]],
+      spec/end_to_end/store_rollback_spec.lua spec/pulse/restore_spec.lua spec/end_to_end/rollback_spec.lua
+      spec/end_to_end/small_damage_spec.lua spec/end_to_end/wrong_clock_spec.lua]],
   },
   {
     name = "backup-slow", minutes = 6, is_estimated = true,
@@ -199,6 +200,7 @@ local groups <const> = {
     commands = {
       { "SPEC_RELEASE=0.3.0 scripts/spec spec/end_to_end/upgrade_spec.lua --filter=previous", tap = true },
       { "SPEC_RELEASE=0.3.0 scripts/spec spec/end_to_end/rollback_spec.lua", tap = true },
+      { "SPEC_RELEASE=0.3.0 scripts/spec spec/end_to_end/small_damage_spec.lua --filter=previous", tap = true },
     },
   },
   {

@@ -1,0 +1,98 @@
+-- Damage to one file of a node that has the only copy of its data, and a rollback after the hold has ended.
+
+local cluster_module <const> = require "spec.support.cluster"
+local helper <const> = require "spec.support.helper"
+local matrix <const> = require "spec.support.fault_matrix"
+local releases <const> = require "spec.support.releases"
+
+describe("a single node", function()
+  local cluster, data
+
+  local function pulse(...) return (matrix.pulse(cluster, "a", ...):gsub("\n$", "")) end
+
+  local function start() cluster:start({ "a" }, { expect = 1, args = { "--no-rejoin" } }) end
+
+  local function store(septum)
+    pulse("septum", "create", septum, "--shards", "2")
+    pulse("put", septum, "k", septum)
+  end
+
+  --- Returns the last message of a start that must fail.
+  local function refusal(options)
+    cluster:spawn("a", options or { expect = 1, args = { "--no-rejoin" } })
+    assert.is_not.equal(0, cluster:wait_end "a")
+    return cluster:log("a"):match "([^\n]*)\n$"
+  end
+
+  local function files_in(directory, pattern)
+    local paths <const> = {}
+    for _, path in ipairs(helper.files_below(directory)) do paths[#paths + 1] = path:find(pattern) and path or nil end
+    return paths
+  end
+
+  before_each(function()
+    cluster = cluster_module.new { "a" }
+    data = cluster.nodes.a.data
+  end)
+
+  after_each(function() cluster:close() end)
+
+  it("keeps its identity and its data if a small file is corrupted or missing", function()
+    start()
+    store "orders"
+    local id <const> = cluster.nodes.a.id
+    for _, pattern in ipairs { "/node$", "/pledge$", "/cluster$", "/progress$", "/meta$", "/snapshot%-", "/inventory$" } do
+      for _, is_deleted in ipairs { false, true } do
+        cluster:stop "a"
+        local path <const> = files_in(data, pattern)[1] or error(pattern .. " does not exist")
+        assert(is_deleted and os.remove(path) or helper.write(path, "garbage"))
+        start()
+        assert.same({ id, "orders" }, { cluster.nodes.a.id, pulse("get", "orders", "k") }, path)
+      end
+    end
+  end)
+
+  it("notices the lost end of its consensus log, and recovers without reusing a septum's ID", function()
+    local log <const> = data .. "/consensus/log-0000000000000001"
+    start()
+    store "orders"
+    local old_log <const> = helper.read(log)
+    store "salaries"
+    cluster:stop "a"
+    helper.write(log, old_log)
+    assert.matches("the log is truncated", refusal())
+    assert.matches("damaged log", helper.run({ "recover", "--data", data, "--dry-run" }).out)
+    assert.matches("the log is truncated", refusal())
+    assert.equal(0, helper.run({ "recover", "--data", data }).status)
+    start()
+    pulse("septum", "create", "public", "--shards", "2")
+    assert.same({ "orders", "" }, { pulse("get", "orders", "k"), pulse("scan", "public") })
+  end)
+
+  it("refuses to join if its consensus files are older than its journal", function()
+    local copies <const> = {}
+    start()
+    cluster:stop "a"
+    for _, path in ipairs(files_in(data, "/consensus/")) do copies[path] = helper.read(path) end
+    start()
+    store "salaries"
+    cluster:stop "a"
+    for _, path in ipairs(files_in(data, "/consensus/")) do assert(os.remove(path)) end
+    assert.matches("the consensus log is missing", refusal())
+    for path, content in pairs(copies) do helper.write(path, content) end
+    for _ = 1, 2 do assert.matches("the journal has data of a septum", refusal()) end
+  end)
+
+  it("is refused by the previous release for its version once the hold has ended", function()
+    cluster:start({ "a" }, { expect = 1, program = releases.previous().program })
+    cluster:stop "a"
+    start()
+    pulse("features", "activate")
+    store "orders"
+    cluster:stop "a"
+    assert.matches("features that this node lacks", refusal(releases.previous()))
+    assert.is_nil(cluster:log("a"):find "corrupt")
+    start()
+    assert.equal("orders", pulse("get", "orders", "k"))
+  end)
+end)

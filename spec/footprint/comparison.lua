@@ -50,10 +50,17 @@ end
 
 -- ── Results ──
 
+local function contains_any(text, words)
+  for word in words:gmatch "%S+" do
+    if text:find("%f[%w]" .. word .. "%f[^%w_]") then return true end
+  end
+  return false
+end
+
 function Comparison:find_entry(condition, call, before, after)
   for _, entry in ipairs(self.listed.results) do
-    if condition:find(entry.condition or "") and call:find(entry.call) and before:find(entry.before)
-      and after:find(entry.after) then
+    if condition == (entry.condition or condition) and contains_any(call:match "%a[%w_]*", entry.verbs)
+      and contains_any(before, entry.before) and contains_any(after, entry.after) then
       return entry
     end
   end
@@ -78,7 +85,7 @@ function Comparison:compare_results(seed, runs)
   for _, run in ipairs(runs or RUNS) do
     local settings <const> = {
       seed = seed, steps = STEPS, value_size = VALUE_SIZE, nodes = run.nodes, condition = run.condition,
-      modules = self:both_have "redis" and { "redis" } or nil,
+      modules = self:both_have "redis" and { "redis" } or nil, missing = self.listed.missing,
     }
     local counts <const>, runs_made = {}, 0
     local difference

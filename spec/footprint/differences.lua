@@ -1,22 +1,36 @@
 -- The intended differences between each release and the build that follows it. scripts/compare-release fails if it
 -- finds a difference that is not listed here, or if its fixed seeds and workloads no longer show a listed one.
 
---- A result that differs. The fields are Lua patterns.
+--- A result that differs. One of the words of `before` occurs in the old result, and one of `after` in the new one.
 ---@class footprint.different_result
 ---@field condition string? "none", "full disk" or "memory limit"
----@field call string The line of the program.
+---@field verbs string Verbs of spec/model/, "pipeline" or "events".
 ---@field before string
 ---@field after string
 ---@field changes_data boolean? Whether the data differs afterwards, so that the rest of the program is not comparable.
 ---@field reason string
 
 ---@class footprint.differences
+---@field missing string? The verbs of spec/model/ that the release lacks, and its missing arguments as `VERB.NAME`.
 ---@field results footprint.different_result[]
 ---@field costs table<string, { change: "lower"|"higher", reason: string }> By "WORKLOAD: MEASURE".
 
 ---@type table<string, footprint.differences>
 return {
   ["0.4.0"] = {
+    results = {
+      {
+        condition = "full disk", verbs = "get count scan pipeline",
+        before = "EUNAVAILABLE ITERATOR LOADING", after = "OK ENOTFOUND",
+        reason = "An unsettled write no longer blocks the reads that do not cover its keys.",
+      },
+    },
+    costs = {},
+  },
+  -- Nothing is listed, so that `scripts/compare-release --release=0.3.0 --build=0.4.0` shows what 0.4.0 has changed.
+  ["0.3.0"] = {
+    missing = [[limit pause resume work list sub_drain publish_later push.successor push.job_key push.at
+      transact.successor transact.job_key transact.at transact.message_delay]],
     results = {},
     costs = {},
   },

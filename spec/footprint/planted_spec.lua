@@ -37,7 +37,8 @@ describe("the comparison of releases", function()
     comparison:check_listed_results()
   end
 
-  local OTHER_CODE <const> = { results = { { call = "", before = "ENOTFOUND", after = "EINVAL", reason = "planted" } } }
+  local OTHER_CODE <const> =
+    { results = { { verbs = "get", before = "ENOTFOUND", after = "EINVAL", reason = "planted" } } }
 
   it("notices another error code", function()
     assert.matches("before:.*ENOTFOUND.*after:.*EINVAL", compare("other_code", {}, compare_results))

@@ -15,6 +15,7 @@ local ADVANCE_SECONDS <const>, SETTLE_STEP_MS <const> = 5, 50
 ---@field seed integer
 ---@field steps integer
 ---@field value_size integer
+---@field missing string? See differences.lua.
 
 --- Returns a function that draws an integer from 1 to `count`. Unlike math.random(), nothing else advances it.
 ---@param seed integer
@@ -38,8 +39,14 @@ function M.generate(settings)
     seed = seed, binding = "lua-main", is_sequential = true, steps = math.tointeger(settings.steps), nodes = nodes,
     value_size = value_size,
   }
+  local missing <const> = { join = true }
+  for word in (settings.missing or ""):gmatch "%S+" do missing[word] = true end
   for i = 2, #program do -- The first line would start a cluster.
-    if program[i].verb ~= "join" then lines[#lines + 1] = program[i] end
+    local line <const> = program[i]
+    for name in pairs(line.args) do
+      if missing[line.verb .. "." .. name] then line.args[name] = nil end
+    end
+    if not missing[line.verb] then lines[#lines + 1] = line end
     if settings.modules and i % LINES_PER_PIPELINE == 0 then
       local commands <const> = table.concat(pipelines.generate(random, i, value_size), ";")
       local args <const> = { node = tostring(random(nodes)), commands = commands }
@@ -67,7 +74,13 @@ function M.new_driver(cluster, settle_seconds, write)
     pipeline = function(args, self, call)
       local commands <const> = {}
       for command in args.commands:gmatch "[^;]+" do commands[#commands + 1] = command end
-      local replies <const>, changed <const> = pipelines.send(self.clients[call.index], commands)
+      local client <const> = self.clients[call.index]
+      local is_open <const>, replies <const>, changed <const> = pcall(pipelines.send, client, commands)
+      if not is_open then -- A node closes the connection if a write's outcome is unknown.
+        assert(tostring(replies):find "the server hung up", replies)
+        self.clients[call.index] = resp.connect(cluster.addresses[call.index].redis)
+        return nil, "", "EUNKNOWN"
+      end
       self.changed_bytes = changed
       return { replies = pipelines.abbreviate(replies) }
     end,

@@ -7,7 +7,6 @@ local program <const> = require "spec.footprint.program"
 local programs <const> = require "spec.model.program"
 
 local MEMORY_LIMIT <const> = 256 << 20
-local LAST_WRITE_BYTES <const> = 400000 -- More than the journal preallocates.
 local RECOVERY_SECONDS <const>, SETTLE_SECONDS <const> = 30, 0.3
 
 local VARYING_FIELDS <const> = { version = true, ttl = true, epoch = true, id = true, message = true, token = true }
@@ -15,38 +14,46 @@ local VARYING_FIELDS <const> = { version = true, ttl = true, epoch = true, id = 
 local VERSION_POSITIONS <const> = { scan = 3, batch = 3, commit = 3, transact = 3 }
 local UNORDERED_TYPES <const> = { hash = true, set = true }
 
-local function incompressible(size)
-  local random <const>, words <const> = program.random(1), {}
-  for i = 1, size // 3 do words[i] = ("I3"):pack(random(1 << 24) - 1) end
-  return table.concat(words)
-end
+-- Each condition begins with these lines. On a full disk, the write of the key `large` stays unsettled, because it
+-- exceeds the space that the journal has preallocated.
+local LARGE_WRITES <const> = {
+  "put node=1 septum=edge key=large value=v0~600000", "pipeline node=1 commands=w+SET+large+r0~600000",
+}
+local FIRST_LINES <const> = [[
+  0 0 septum node=1 name=edge spec=kind=durable+shards=1
+  0 0 put node=1 septum=edge key=small value=v0
+  0 0 condition is_active=1
+  0 0 %s
+  0 0 get node=1 septum=edge key=small
+  0 0 get node=1 septum=edge key=large
+  0 0 count node=1 septum=edge prefix=s
+  0 0 scan node=1 septum=edge prefix=s
+  0 0 scan node=1 septum=edge prefix=l
+  0 0 get node=1 septum=redis0 key=s1
+  0 0 pipeline node=1 commands=r+GET+s1;r+HGET+h1+f1
+  0 0 pipeline node=1 commands=r+STRLEN+large
+]]
 
 local CONDITIONS <const> = {
-  none = { begin = function() end, finish = function() end },
-
-  -- The write that meets the full disk stays unsettled. Its key is none of the program's.
-  ["full disk"] = {
-    begin = function(driver, seed)
-      local value <const>, septum <const> = incompressible(LAST_WRITE_BYTES), assert(driver.nodes[1].mycel:septum "d1")
-      local client <const> = seed % 2 == 0 and driver.clients[1]
-      probe.set_disk_full(true)
-      assert(client and client:ask("SET", "filler", value):find "^%-" or not client and not septum:put("filler", value))
-      clusters.wait(RECOVERY_SECONDS)
-    end,
-    finish = function() probe.set_disk_full(false) end,
-  },
-
-  -- Writes fail above 75 % of the limit, and the next threshold is at 85 %.
-  ["memory limit"] = {
-    begin = function()
-      collectgarbage()
-      clusters.wait(RECOVERY_SECONDS)
-      probe.set_ballast(MEMORY_LIMIT * 4 // 5 - clusters.memory())
-      clusters.wait(RECOVERY_SECONDS)
-    end,
-    finish = function() probe.set_ballast(0) end,
-  },
+  none = function() end,
+  ["full disk"] = probe.set_disk_full,
+  ["memory limit"] = function(is_active) -- Writes fail above 75 % of the limit, and the next threshold is at 85 %.
+    collectgarbage()
+    probe.set_ballast(is_active and MEMORY_LIMIT * 4 // 5 - clusters.memory() or 0)
+    clusters.wait(RECOVERY_SECONDS)
+  end,
 }
+
+local function with_condition(lines, settings)
+  local position <const> = #lines // 3
+  table.insert(lines, 2 * position, { id = 0, actor = 0, verb = "condition", args = {} })
+  local first_lines <const> =
+    programs.parse(FIRST_LINES:format(LARGE_WRITES[settings.modules and settings.seed % 2 + 1 or 1]))
+  for i = #first_lines, 1, -1 do
+    if settings.modules or first_lines[i].verb ~= "pipeline" then table.insert(lines, position, first_lines[i]) end
+  end
+  return lines
+end
 
 local function comparable_items(line, items)
   local position <const>, rows <const> = VERSION_POSITIONS[line.verb], programs.split(items, ",")
@@ -77,7 +84,7 @@ local function without_ids_and_times(line, fields)
 end
 
 return function(settings)
-  local condition <const>, lines <const> = CONDITIONS[settings.condition], program.generate(settings)
+  local lines <const> = with_condition(program.generate(settings), settings)
   local steps <const>, events <const>, fields = {}, {}, nil
   settings.memory = MEMORY_LIMIT
   local driver <const> = program.new_driver(clusters.open(settings), SETTLE_SECONDS, function(row)
@@ -85,14 +92,14 @@ return function(settings)
     if kind == "return" then fields = rest end
     if kind == "event" then events[without_ids_and_times({}, rest)] = true end
   end)
+  function driver.verbs.condition(args)
+    CONDITIONS[settings.condition](args.is_active ~= nil)
+    if not args.is_active then clusters.wait(RECOVERY_SECONDS) end
+    return {}
+  end
   for i, line in ipairs(lines) do
-    if i == #lines // 3 then condition.begin(driver, settings.seed) end
-    if i == #lines * 2 // 3 then
-      condition.finish()
-      clusters.wait(RECOVERY_SECONDS)
-    end
     driver:call_counted(line)
-    if settings.plant == "other_code" then fields = fields:gsub("ENOTFOUND", "EINVAL") end
+    if settings.plant == "other_code" and line.verb == "get" then fields = fields:gsub("ENOTFOUND", "EINVAL") end
     steps[i] = { call = programs.format_line(line), result = without_ids_and_times(line, fields) }
   end
   local sorted <const> = {} -- The times of events, their order among handles and their repetitions are not defined.

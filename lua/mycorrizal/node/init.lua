@@ -46,6 +46,7 @@ local M <const> = {}
 --- outside the node's own Lua state
 ---@field private ask_policy (fun(kind: string, world: table): any, string?, string?)? the one in force; there, too
 ---@field private configured_policies table<string, myco.configured_policy>? by kind
+---@field private lock_requests table<myco.lock, fun(state: table)> The callbacks of the requests that are waiting.
 ---@field private handle userdata
 ---@field private last_id string The ID when it was last read, which remains after the node has closed.
 ---@field private owned boolean this program opened it
@@ -171,7 +172,14 @@ function Node:close()
   task.shield(task.yield) -- Cancelled tasks unwind, and on_lost handlers start, while the node is open.
   if not core.is_open(self.handle) then return true end
   if self.traces.on then task.shield(self.traces.stop, self.traces) end
-  return task.shield(task.await, core.close, self.handle)
+  local is_closed <const>, message <const>, code <const> = task.shield(task.await, core.close, self.handle)
+  -- The handles of a closed node have no more callbacks.
+  for lock, answer in pairs(self.lock_requests) do
+    self.lock_requests[lock] = nil
+    answer { code = "ECLOSED", message = "the node is closed" }
+  end
+  if not is_closed then return nil, message, code end
+  return true
 end
 
 Node.__close = Node.close
@@ -184,7 +192,7 @@ Node.__tostring = function(self) return ("node %s (%s)"):format(self.name, self.
 function M.new(handle, owned)
   local self = setmetatable(core.about(handle), Node)
   self.handle, self.owned, self.modules, self.writers, self.resources = handle, owned, {}, {}, {}
-  self.last_id, self.id = self.id, nil
+  self.last_id, self.id, self.lock_requests = self.id, nil, {}
   self.report_module_status = ignore_module_status
   self.traces = traces.new(self)
   self.mycel, self.cytoplasm = mycel.new(self), cytoplasm.new(self)

@@ -31,7 +31,7 @@ Lock.__tostring = function(self) return ("lock %s"):format(self.name) end
 --- busy for a moment.
 function Lock:unlock()
   belongings.untrack(self)
-  self.held = false
+  self.held, self.node.lock_requests[self] = false, nil
   if self.handle then core.release(self.handle) end
   self.handle = nil
 end
@@ -79,11 +79,11 @@ local function ask(lock, node, permits, wait_ms, try, answer)
   local first = true
   local handle, message, code = core.lock(node.handle, lock.name, permits, try, wait_ms, function(state)
     if not first then return lost(lock) end
-    first = false
+    first, node.lock_requests[lock] = false, nil
     lock.held, lock.epoch, lock.fence = state.held, state.epoch, state.fence
     answer(state)
   end)
-  lock.handle = handle
+  lock.handle, node.lock_requests[lock] = handle, handle and answer or nil
   return handle and true, message, code
 end
 

@@ -89,6 +89,7 @@ function M.join_filters(filter)
   return filter
 end
 
+local NODE_CLOSE_WAIT_MS <const> = 3000 -- for the handlers of an ordered group
 local DEFAULT_ACK_TIMEOUT_MS <const> = 30000 -- the same default as in the C API
 
 local function send_ack_status(msg, ...)
@@ -159,7 +160,25 @@ local function handle_message(consumer, msg)
   if ok then msg:ack() else msg:nack(nil, reason) end
 end
 
+local function release(consumer)
+  local handle <const> = consumer.handle
+  session_resources.untrack(consumer)
+  consumer.handle = nil
+  if consumer.stop_ack_timer then consumer.stop_ack_timer() end
+  if handle then core.release(handle) end
+end
+
+local Handling <const> = {
+  __close = function(handling)
+    local consumer <const> = handling.consumer
+    consumer.handlings[handling] = nil
+    if consumer.is_closing and not next(consumer.handlings) then release(consumer) end
+  end,
+}
+
 local function process_queue(consumer)
+  local handling <close> = setmetatable({ consumer = consumer }, Handling)
+  consumer.handlings[handling] = coroutine.running()
   while has_work(consumer) do
     local msg = dequeue(consumer)
     consumer.last_start_ms = loop.now_ms()
@@ -212,7 +231,8 @@ function M.open(stream, name, options, handler)
   local group_config <const> = group_options(stream.node, options)
   local consumer = setmetatable({
     node = stream.node, name = name, stream = stream, handler = handler, queue = {}, first = 1, last = 0, working = 0,
-    parallel = options.parallel or 1, ack_ms = group_config.ack or DEFAULT_ACK_TIMEOUT_MS,
+    parallel = options.parallel or 1, ack_ms = group_config.ack or DEFAULT_ACK_TIMEOUT_MS, handlings = {},
+    shares_order = name and options.order,
   }, Consumer)
   scheduler.waiting_task()
   session_resources.track(consumer)
@@ -225,6 +245,7 @@ function M.open(stream, name, options, handler)
     handle, consume_error, consume_code = core.consume(stream.node.handle, stream.handle, name,
       group_config, handler and function(msg)
         msg.consumer, msg.received_ms = consumer, loop.now_ms()
+        if consumer.is_closing then return M.to_delivery(msg, true):requeue() end
         consumer.last = consumer.last + 1
         consumer.queue[consumer.last] = M.to_delivery(msg)
         task.serve(consumer, has_work, process_queue, consumer.parallel)
@@ -259,18 +280,28 @@ function Consumer:fetch(count, options)
   return page
 end
 
---- Leaves the group. Unacknowledged messages are immediately redelivered to other consumers in the group.
+--- Leaves the group. Unacknowledged messages are immediately redelivered to other consumers in the group. In an ordered
+--- group, that waits for the handlers that are running, although the call itself returns at once.
 function Consumer:close()
-  session_resources.untrack(self)
-  local handle = self.handle
-  self.handle = nil
-  if self.stop_ack_timer then self.stop_ack_timer() end
-  if handle then core.release(handle) end
+  if not self.shares_order or not next(self.handlings) then return release(self) end
+  self.is_closing = true
+  while self.first <= self.last do dequeue(self):requeue() end
 end
 
 Consumer.__close = Consumer.close
 
+local function has_other_handler(consumer)
+  for _, co in pairs(consumer.handlings) do
+    if co ~= coroutine.running() then return true end
+  end
+end
+
 ---@private
-function Consumer:on_node_close() self:close() end
+function Consumer:on_node_close()
+  local deadline_ms <const> = loop.now_ms() + NODE_CLOSE_WAIT_MS
+  self:close()
+  while self.handle and has_other_handler(self) and loop.now_ms() < deadline_ms do task.shield(task.sleep, "5ms") end
+  release(self)
+end
 
 return M

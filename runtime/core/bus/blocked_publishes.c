@@ -240,6 +240,10 @@ static void end_waits(struct myco_core *core, uint64_t until_ms, int status, con
 {
     size_t copied_bytes_max = has_too_many_copies(core) ? COPIED_BYTES_AFTER_FORCING : SIZE_MAX;
     MYCO_MAP_EACH_PAIR (struct myco_list, queue, key, &core->publish_queues) {
+        /* With many queues, the timer may not have retried this one since its messages arrived. */
+        if (status == MYCO_ETIMEDOUT && !myco_list_empty(queue) &&
+            MYCO_CONTAINER(queue->next, struct myco_pending_publish, link)->deadline_ms <= until_ms)
+            retry_blocked_publishes(core, queue);
         for (struct myco_list *last_kept = queue; last_kept->next != queue;) {
             struct myco_pending_publish *next =
                 MYCO_CONTAINER(last_kept->next, struct myco_pending_publish, link);

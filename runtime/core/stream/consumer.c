@@ -21,6 +21,13 @@
 #define CONSUMER_TICK_INTERVAL_MS                                                                  \
     500 /* How often to expire deliveries and retry failed partitions. */
 
+/* The last ack request of a closed consumer. */
+struct last_acks {
+    struct myco_list link;   /* In core->streams->last_acks. */
+    uint64_t ordered_septum; /* 0 if the group is not ordered. */
+    uint32_t partition;
+};
+
 static void on_fetched(const struct myco_result *result, void *data);
 static void on_acked(const struct myco_result *result, void *data);
 
@@ -353,6 +360,8 @@ bool core_consumers_report(
     struct myco_core *core, uint64_t primary, uint64_t septum, uint32_t index, uint64_t takeover_id)
 {
     bool is_complete = true;
+    MYCO_LIST_EACH_OF (const struct last_acks, acks, &core->streams->last_acks, link)
+        if (acks->ordered_septum == septum && acks->partition == index) is_complete = false;
     MYCO_LIST_EACH_OF (struct core_consumer, consumer, &core->streams->consumers, link) {
         if (consumer->septum != septum || index >= consumer->partition_count || consumer->closed ||
             consumer->options.order_mode == MYCO_ORDER_NONE)
@@ -445,24 +454,50 @@ struct core_consumer *core_consumer_open(struct myco_core *core, uint64_t septum
     return consumer;
 }
 
-static void on_closed_consumer_acked(const struct myco_result *result, void *data)
+static void on_last_acks_done(const struct myco_result *result, void *data)
 {
-    struct core_streams *streams = data;
+    struct last_acks *acks = data;
     (void)result; /* After a failure, the group delivers the messages again. */
-    streams->closed_consumer_acks--;
+    myco_list_remove(&acks->link);
+    myco_free(acks);
 }
 
-/* Sends the next acknowledgements in a request that outlives the consumer. */
+/* In an ordered group, an extension that arrived after the leave could claim its message again. */
+static void move_final_acks(struct myco_buf *out, struct myco_buf *acks, bool is_ordered)
+{
+    struct myco_reader in = myco_reader(acks->data, acks->size);
+    char reason[MYCO_GROUP_FAILURE_REASON_SIZE_MAX + 1];
+    while (myco_read_left(&in) && !in.failed) {
+        uint64_t offset = myco_read_u64(&in);
+        enum core_ack_kind kind = (enum core_ack_kind)myco_read_u8(&in);
+        uint32_t after_ms = myco_read_u32(&in);
+        myco_read_str(&in, reason, sizeof reason);
+        if (!in.failed && !(is_ordered && kind == CORE_ACK_IN_PROGRESS))
+            core_ack_request_add(out, offset, kind, after_ms, reason);
+    }
+    myco_buf_clear(acks);
+}
+
+/* Sends the unconfirmed and the queued acknowledgements, in a request that outlives the consumer. */
 static void send_last_acks(struct core_consumer_partition *partition)
 {
-    struct core_streams *streams = partition->consumer->core->streams;
-    send_acks(partition);
-    if (!partition->ack_op) return;
-    partition->ack_op->cb = on_closed_consumer_acked;
-    partition->ack_op->data = streams;
-    partition->ack_op = NULL;
-    streams->closed_consumer_acks++;
-    myco_buf_clear(&partition->sent_acks);
+    struct core_consumer *consumer = partition->consumer;
+    bool is_ordered = consumer->options.order_mode != MYCO_ORDER_NONE;
+    struct myco_buf request = core_group_request(CORE_VERB_ACK, consumer->name);
+    myco_buf_u64(&request, consumer->member_id);
+    size_t empty_size = request.size;
+    move_final_acks(&request, &partition->sent_acks, is_ordered);
+    move_final_acks(&request, &partition->queued_acks, is_ordered);
+    if (request.size == empty_size) {
+        myco_buf_free(&request);
+        return;
+    }
+    struct last_acks *acks = myco_alloc(sizeof *acks);
+    *acks = (struct last_acks){
+        .ordered_septum = is_ordered ? consumer->septum : 0, .partition = partition->index};
+    myco_list_append(&consumer->core->streams->last_acks, &acks->link);
+    core_stream_request(
+        consumer->core, consumer->septum, partition->index, &request, 0, on_last_acks_done, acks);
 }
 
 bool core_consumers_have_pending_acks(const struct myco_core *core)
@@ -471,7 +506,7 @@ bool core_consumers_have_pending_acks(const struct myco_core *core)
         for (uint32_t i = 0; i < consumer->partition_count; i++)
             if (consumer->partitions[i].queued_acks.size || consumer->partitions[i].sent_acks.size)
                 return true;
-    return core->streams->closed_consumer_acks > 0;
+    return !myco_list_empty(&core->streams->last_acks);
 }
 
 void core_consumer_close(struct core_consumer *consumer)
@@ -482,7 +517,6 @@ void core_consumer_close(struct core_consumer *consumer)
         if (partition->fetch) core_op_cancel(partition->fetch);
         if (partition->ack_op) core_op_cancel(partition->ack_op);
         partition->ack_op = NULL;
-        send_last_acks(partition); /* The unconfirmed acknowledgements, if there are any. */
         send_last_acks(partition);
         struct myco_buf request = core_group_request(CORE_VERB_LEAVE, consumer->name);
         myco_buf_u64(&request, consumer->member_id);
@@ -527,6 +561,7 @@ void core_consumers_take(struct myco_core *core, struct myco_core *old)
         consumer->unacked_bytes = 0;
         for (uint32_t i = 0; i < consumer->partition_count; i++) {
             consumer->partitions[i].joined = false;
+            consumer->partitions[i].report_acks_left = 0;
             myco_buf_clear(&consumer->partitions[i].queued_acks);
             myco_buf_clear(&consumer->partitions[i].sent_acks);
         }

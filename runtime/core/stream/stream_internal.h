@@ -38,8 +38,8 @@ struct core_streams {
     struct myco_map last_append_by_partition;
     uint64_t last_append_number;
     uint64_t takeover_count;
-    uint32_t closed_consumer_acks; /* The unfinished ack requests of closed consumers. */
-    uint64_t total_lag;            /* The sum of core_replica.reported_lag. */
+    struct myco_list last_acks; /* The unfinished ack requests of closed consumers. */
+    uint64_t total_lag;         /* The sum of core_replica.reported_lag. */
 };
 
 /* ── subject_bindings.c ── */

@@ -1,5 +1,5 @@
 /* An ordered consumer group on three simulated nodes, while its partition gets a new primary. */
-#include "core/stream/stream.h"
+#include "core/stream/stream_internal.h"
 #include "core_kit.h"
 
 #define OFFSETS_MAX 8
@@ -197,6 +197,23 @@ static void test_acks_before_stop(bool closes_consumer)
     myco_sim_free(trio.sim);
 }
 
+static void test_acks_of_closed_consumer(void)
+{
+    struct member closing;
+    start_cluster();
+    join(&closing, core_at(1), 1, false);
+    publish("a");
+    myco_sim_pause(trio.sim, primary, 300);
+    ack(&closing, 1);
+    core_consumer_close(closing.consumer);
+    uint64_t asker = core_at(2)->identity.id;
+    ok(!core_consumers_report(core_at(1), asker, septum, 0, 1),
+        "a node does not confirm a takeover while a closed consumer has acknowledgements to send");
+    run_for(1000);
+    ok(core_consumers_report(core_at(1), asker, septum, 0, 1), "it does once they are committed");
+    myco_sim_free(trio.sim);
+}
+
 int main(void)
 {
     test_message_in_progress(true, false);
@@ -207,5 +224,6 @@ int main(void)
     test_uncommitted_ack();
     test_acks_before_stop(false);
     test_acks_before_stop(true);
+    test_acks_of_closed_consumer();
     return plan_done();
 }

@@ -36,7 +36,7 @@ function M.node.leader_work_failed(report, node)
   local reasons <const> = node.checkup and node.checkup.failing_leaders or {}
   for _, election in ipairs(sorted_keys(reasons)) do
     report("warning", ("the work of the leader of %s has failed: %s"):format(election, reasons[election]),
-      "correct the function on_gained, which the node runs again for as long as it leads")
+      "correct the function on_gained, after whose failure the node withdraws from the election for a while")
   end
 end
 

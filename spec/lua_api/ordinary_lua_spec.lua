@@ -8,7 +8,7 @@ describe("the API", function()
 
   setup(function()
     folder = helper.new_folder()
-    node = helper.open_node(folder)
+    node = helper.open_node(folder, { lease = "30s", nap = false })
     septum = assert(node.mycel:septum("keys", { kind = "durable", hyphae = 1 }))
     stream = assert(node.cytoplasm:stream("events", { subjects = { "stored" } }))
   end)
@@ -26,6 +26,7 @@ describe("the API", function()
   it("refuses a wait in a callback of gsub before it has any effect", function()
     local lock <close> = assert(node.nodosum:lock "door")
     local subscription <close> = assert(node.cytoplasm:subscribe("plain", function() return "reply" end))
+    local offset <const> = assert(stream:publish("stored", "x"))
     local function fail() error "this handler must not run" end
     for _, call in ipairs {
       function() septum:put("effect", "x") end,
@@ -42,7 +43,7 @@ describe("the API", function()
     end
     assert.is_nil((septum:get("effect", {})))
     assert(septum:put("other", "x"))
-    assert.equal(1, (stream:publish("stored", "x")))
+    assert.equal(offset + 1, (stream:publish("stored", "x")))
     assert.equal("reply", (node.cytoplasm:request("plain", "")))
     assert.is_true(lock.held)
   end)
@@ -70,15 +71,15 @@ describe("the API", function()
     assert.matches("^fail: .*out of coffee", select(2, node.hypha:call "fail"))
   end)
 
-  it("runs a leader's work again after an error, and doctor reports that", function()
-    local on_error <const>, runs = task.on_error, 0
+  it("gives up a leadership whose work fails, campaigns again, and doctor reports that", function()
+    local on_error <const>, runs = task.on_error, ""
     local _ <close> = setmetatable({}, { __close = function() rawset(task, "on_error", on_error) end })
     rawset(task, "on_error", function() end)
     local _ <close> = assert(node.nodosum:campaign("reports", { on_gained = function()
-      runs = runs + 1
-      if runs == 1 then error "out of coffee" end
-    end }))
-    helper.wait_until("the second run", 20, function() return runs == 2 end)
+      runs = runs .. "gained "
+      if runs == "gained " then error "out of coffee" end
+    end, on_lost = function() runs = runs .. "lost " end }))
+    helper.wait_until("the second run", 20, function() return runs == "gained lost gained " end)
     assert.matches("leader of reports has failed: .*out of coffee", helper.pulse(node, { "doctor" }).out)
   end)
 end)

@@ -190,14 +190,36 @@ describe("a script", function()
       helper.wait_until("the other changes", 20, function() return ask "count" == 3 end)
     end)
 
+    it("cancels its other tasks, and the next critical section, while a task finishes one", function()
+      open [[
+        node.counts = { ticks = 0, begun = 0, finished = 0 }
+        task.spawn(function() while true do node.counts.ticks = node.counts.ticks + 1 task.sleep "1ms" end end)
+        task.spawn(function()
+          while true do
+            local _ <close> = assert(node.nodosum:lock "account")
+            node.counts.begun = node.counts.begun + 1
+            repeat task.sleep "1ms" until node.counts.may_finish
+            task.sleep "1ms"
+            node.counts.finished = node.counts.finished + 1
+          end
+        end)]]
+      await "node.counts.begun == 1"
+      reload ""
+      local ticks <const> = eval "node.counts.ticks"
+      eval "node.counts.may_finish = true"
+      assert(node.nodosum:lock("account", { wait = "20s" })):unlock()
+      assert.same({ ticks = ticks, begun = 1, finished = 1, may_finish = true }, eval "node.counts")
+    end)
+
     it("replaces the routes of an inherited server, unless its start fails", function()
       local function version(text, limit)
         return SERVER:gsub("announce.*", "") .. ([[
           node.cytoplasm:subscribe("address", function() return server.address end)
-          assert(server:route("POST", "/", { body = %d }, function() return { body = %q } end))]]):format(limit, text)
+          assert(server:route("POST", "/:%s", { body = %d }, function() return { body = %q } end))
+        ]]):format(text, limit, text)
       end
       open(version("one", 2), "return state")
-      local url <const> = "http://" .. ask "address"
+      local url <const> = "http://" .. ask "address" .. "/name"
       local function post(body) return assert(http.request("POST", url, body)) end
       reload(version("two", 10), "return state")
       assert.equal("two", post("12345").body)

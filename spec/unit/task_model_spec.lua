@@ -77,12 +77,17 @@ local LEAVES <const> = {
   end,
   spin = function(run, step)
     local child <const> = task.spawn(function()
-      local turn, spins = run.turn, 0
-      while spins < SPINS_MAX do
-        pcall(task.sleep, "1h")
-        turn, spins = run.turn, run.turn == turn and spins + 1 or 0
+      local function spin()
+        local turn, spins = run.turn, 0
+        while spins < SPINS_MAX do
+          pcall(task.sleep, "1h")
+          turn, spins = run.turn, run.turn == turn and spins + 1 or 0
+        end
+        violate(run, "a cancelled task blocks the event loop")
       end
-      violate(run, "a cancelled task blocks the event loop")
+      if step.pick % 2 == 0 then return spin() end
+      local _ <close> = setmetatable({}, { __close = spin })
+      task.sleep "1h"
     end)
     after_turns(step.turns + 1, child.cancel, child)
   end,

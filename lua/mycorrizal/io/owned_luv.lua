@@ -12,6 +12,7 @@ local REFUSED <const> = {
   loop_configure = "the event loop belongs to the node",
   new_thread = "a thread cannot be stopped with its script; use luv.new_work()",
 }
+local TICKING_TYPES <const> = { check = true, idle = true, poll = true, prepare = true, timer = true }
 local METHODS_WITH_CALLBACKS <const> = {
   "close", "close_reset", "connect", "connect2", "listen", "read_start", "recv_start", "send", "shutdown", "start",
   "start_oneshot", "write", "write2",
@@ -20,6 +21,7 @@ local METHODS_WITH_CALLBACKS <const> = {
 ---@class myco.luv_resource A handle of a script, or one of its requests.
 ---@field luv_handle any
 ---@field is_closed boolean?
+---@field is_running_process boolean?
 ---@field has_callback boolean?
 ---@field is_repeated boolean? Its callback runs more than once, although it has no handle.
 local Resource <const> = { __tostring = function(self) return tostring(self.luv_handle or "a request of luv") end }
@@ -30,6 +32,7 @@ local resources <const> = setmetatable({}, { __mode = "k" }) -- By handle.
 function Resource:close()
   self.is_closed = true
   session_resources.untrack(self)
+  if self.is_running_process then return end -- Closing its handle now would leave a zombie.
   if self.luv_handle and not self.luv_handle:is_closing() then core.close_handle(self.luv_handle) end
 end
 
@@ -40,6 +43,17 @@ local function call(fn, ...)
   task.on_error(tostring(message))
 end
 
+local function run_callback(resource, fn, ...)
+  resource.is_running_process, resource.is_postponed = nil, nil
+  if resource.is_closed then return resource:close() end
+  if cooldown.postpone(run_callback, resource, fn, ...) then
+    resource.is_postponed = true
+    return
+  end
+  if not resource.luv_handle and not resource.is_repeated then session_resources.untrack(resource) end
+  session_resources.run_as(resource, call, fn, ...)
+end
+
 -- Returns the arguments, with the last function among them wrapped.
 local function with_owned_callback(resource, ...)
   local arguments <const> = table.pack(...)
@@ -47,9 +61,8 @@ local function with_owned_callback(resource, ...)
     local fn <const> = arguments[i]
     if type(fn) == "function" then
       arguments[i] = function(...)
-        if resource.is_closed then return end
-        if not resource.luv_handle and not resource.is_repeated then session_resources.untrack(resource) end
-        session_resources.run_as(resource, call, fn, ...)
+        -- During a pause, one call stands for all ticks of a timer or a similar handle.
+        if not (resource.is_postponed and resource.ticks) then run_callback(resource, fn, ...) end
       end
       resource.has_callback = true
       break
@@ -61,7 +74,11 @@ end
 local function call_method(fn, name, handle, ...)
   local resource <const> = resources[handle]
   if not resource then return fn(handle, ...) end
-  if name:find "close" then session_resources.untrack(resource) end
+  if name:find "close" then
+    session_resources.untrack(resource)
+    resource.ticks = nil
+  end
+  if name:find "connect" or name:find "read_start" then resource.closes_last = true end
   return fn(handle, with_owned_callback(resource, ...))
 end
 
@@ -86,6 +103,7 @@ end
 local function adopt_result(resource, version, result, ...)
   if is_handle(result) then
     resource.luv_handle, resources[result] = result, resource
+    resource.ticks = TICKING_TYPES[result:get_type()]
     patch_methods(result)
   end
   if resource.luv_handle or resource.has_callback and result then
@@ -100,7 +118,12 @@ local function wrap_function(name, version)
     if REFUSED[name] then error(("cannot call luv.%s(): %s"):format(name, REFUSED[name]), 2) end
     if resources[... or false] then return call_method(uv[name], name, ...) end
     local resource <const> = setmetatable({ is_repeated = name == "new_work" }, Resource)
-    return adopt_result(resource, version, uv[name](with_owned_callback(resource, ...)))
+    local arguments <const> = table.pack(...)
+    if name == "spawn" then
+      resource.is_running_process, arguments[3], arguments.n = true, arguments[3] or function() end, 3
+    end
+    return adopt_result(
+      resource, version, uv[name](with_owned_callback(resource, table.unpack(arguments, 1, arguments.n))))
   end
 end
 

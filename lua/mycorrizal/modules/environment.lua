@@ -137,7 +137,7 @@ local function add_program_globals(env, name, folder)
   end
   env.package = {
     path = ("%s/?.lua;%s/?/init.lua;%s"):format(directory, directory, package.path), cpath = package.cpath,
-    config = package.config, searchpath = package.searchpath, loaded = {}, preload = {},
+    config = package.config, searchpath = package.searchpath, loadlib = package.loadlib, loaded = {}, preload = {},
   }
   for _, library in ipairs(STANDARD_LIBRARIES) do env.package.loaded[library] = env[library] end
 end

@@ -36,6 +36,7 @@ local TOKEN <const>, ANY_EPOCH <const> = "<I1i8I4i8i8", -1
 ---@field package pages table[] At most one of each shard, because none is requested while there is work.
 ---@field package watch myco.watch?
 ---@field package stop_timer fun()? It is set once the source has waited for a new version.
+---@field package number integer Increases with each source.
 ---@field package has_ended boolean?
 ---@field package token string? The result of watch:token(), until the next batch begins.
 
@@ -127,6 +128,7 @@ end
 local function park(source, inherited)
   local parked <const> = inherited.parked_watches or {}
   inherited.parked_watches, parked[#parked + 1] = parked, source
+  table.sort(parked, function(a, b) return a.number < b.number end) -- The next version opens them in that order too.
   local function expire()
     if inherited.handover then
       source.stop_timer = loop.after(belongings.GRACE_MS, expire)
@@ -134,7 +136,8 @@ local function park(source, inherited)
     end
     remove_parked(parked, source)
     core.release(source.held)
-    if source.token and source.pages[1] and source.pages[1].handled then inherited.skipping_token = source.token end
+    inherited.interrupted_watches = inherited.interrupted_watches or {}
+    inherited.interrupted_watches[source.name] = source.pages[1] and source.pages[1].handled and source.token or ""
   end
   source.stop_timer = loop.after(belongings.GRACE_MS, expire)
 end
@@ -231,10 +234,12 @@ local function open_source(septum, prefix, options)
   if not from then return nil, message, code end
   local source = take_parked(septum.node, name, from ~= "" and from or nil)
   if source then return source end
-  source = { name = name, node = septum.node, pages = {} }
-  if is_same_position(from, inherited_owner().skipping_token) then
-    source.pages[1] = { code = "ECOMPACTED", message = "a reload has interrupted the batch before this position" }
+  source = { name = name, node = septum.node, pages = {}, number = belongings.opened_count() }
+  local interrupted <const> = inherited_owner().interrupted_watches or {}
+  if interrupted[name] and (from == "" or is_same_position(from, interrupted[name])) then
+    source.pages[1] = { code = "ECOMPACTED", message = "the watch was opened too long after the script's reload" }
   end
+  interrupted[name] = nil
   source.held, message, code =
     core.watch(septum.handle, prefix, from, septum.node.handle, function(page) receive(source, page) end)
   return source.held and source, message, code

@@ -6,6 +6,7 @@ local core <const> = require "mycorrizal.core"
 local known <const> = require "mycorrizal.util.unknown_options"
 local leader_work <const> = require "mycorrizal.nodosum.leader_work"
 local lock <const> = require "mycorrizal.nodosum.lock"
+local loop <const> = require "mycorrizal.io.loop"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local util_handler <const> = require "mycorrizal.util.handler"
@@ -42,6 +43,7 @@ Nodosum.__tostring = function() return "nodosum" end
 ---@field private held userdata?
 ---@field private work myco.task? of on_gained
 ---@field private has_resigned boolean?
+---@field private stop_timer fun()?
 local Election <const> = {}
 compat.add_field_aliases("election.", Election)
 Election.__tostring = function(self) return ("election of %s"):format(self.name) end
@@ -52,19 +54,38 @@ local function start(resource, handler, state)
   return handler and util_handler.start(resource, util_handler.notify, resource, handler, state)
 end
 
+local step_down
+
 local function on_state(election, state)
   if state.held and election.has_resigned then return end -- This was on its way from the node's thread.
   local before, handlers = election.state, election.handlers
   election.state = state
   if state.held then election.held_epoch = state.epoch end
   if state.held and not before.held then
-    election.work = handlers.on_gained and leader_work.start(election, state)
+    election.work = handlers.on_gained and leader_work.start(election, state, step_down)
   elseif before.held and not state.held then
     if election.work then election.work:cancel() end
     election.work = nil
     start(election, handlers.on_lost, state)
   end
   start(election, handlers.on_change, state)
+end
+
+local function report_lost(election)
+  on_state(election, { name = election.name, held = false, epoch = election.state.epoch, leader = "" })
+end
+
+-- A leader whose work has failed would lead and do nothing. So it withdraws, and is a candidate again after a delay.
+function step_down(election, delay_ms)
+  core.release(election.held)
+  election.held, election.has_resigned = nil, true
+  report_lost(election)
+  election.stop_timer = loop.after(delay_ms, function()
+    if not core.is_open(election.node.handle) then return end
+    local held <const>, message <const> = election.enter()
+    election.held, election.has_resigned = held, nil
+    if not held then core.report(("%s: cannot become a candidate again: %s"):format(election, message)) end
+  end)
 end
 
 -- { zone = "a" } as "zone=a", in the order of the names.
@@ -83,7 +104,7 @@ local function label_text(labels)
 end
 
 --- Makes this node a candidate in the election `name`. When the node becomes the leader, on_gained(state) runs as a
---- task. If it fails, it runs again after a delay that doubles from 250 ms to a minute, and `pulse doctor` reports it.
+--- task. If it fails, the node gives up the leadership, and waits from 250 ms to a minute to be a candidate again.
 --- When the node loses the leadership, the on_gained task is cancelled, and on_lost(state) runs. on_change(state)
 --- runs on every change of leader. The callbacks' `state` argument describes the leadership, and you can pass it to
 --- other operations as a fencing token. The options `priority` and `labels` are passed to the election policy.
@@ -105,9 +126,13 @@ function Nodosum:campaign(name, handlers, options)
   check_campaign(options)
   local election = setmetatable({ node = self.node, name = name, handlers = handlers, held_epoch = 0 }, Election)
   election.state = { name = name, held = false, epoch = 0, leader = "" }
-  local held, message, code = core.campaign(
-    self.node.handle, name, options.priority, label_text(options.labels), text.optional_ms(options, "cooldown"),
-    function(state) on_state(election, state) end)
+  local priority <const>, labels <const> = options.priority, label_text(options.labels)
+  local cooldown_ms <const> = text.optional_ms(options, "cooldown")
+  function election.enter()
+    return core.campaign(
+      self.node.handle, name, priority, labels, cooldown_ms, function(state) on_state(election, state) end)
+  end
+  local held, message, code = election.enter()
   if not held then return nil, message, code end
   election.held = held
   return belongings.track(election)
@@ -118,6 +143,7 @@ function Election:resign()
   belongings.untrack(self)
   if self.work then self.work:cancel() end
   if self.held then core.release(self.held) end
+  if self.stop_timer then self.stop_timer() end
   self.work, self.held, self.has_resigned = nil, nil, true
   self.state = { name = self.name, held = false, epoch = self.state.epoch, leader = "" }
 end
@@ -130,7 +156,7 @@ function Election:on_node_close()
     for _, child in ipairs(closer.children) do child:cancel() end
     self.work = nil
   end
-  if self.state.held then on_state(self, { name = self.name, held = false, epoch = self.state.epoch, leader = "" }) end
+  if self.state.held then report_lost(self) end
   self:resign()
 end
 

@@ -115,6 +115,7 @@ function M.lock(node, name, permits, options)
       "EBUSY"
   end
   check(options)
+  belongings.refuse_new_critical_section()
   local wait = options and options.wait
   local try = wait ~= nil and text.duration_ms(wait, "wait") == 0
   local wait_ms = try and 0 or text.optional_ms(options, "wait")

@@ -132,12 +132,10 @@ end
 -- The task has continued after its cancellation, so it could be in a loop that catches the error each time.
 local function on_repeated_cancellation(task)
   if task.raised then
-    return report_once "a <close> handler of a cancelled task cannot wait, and was cut short: use task.shield() in it"
-  elseif not coroutine.isyieldable() then
-    return
-  elseif task.catches < CATCHES_MAX then
-    return M.pass(task)
+    report_once "a <close> handler of a cancelled task cannot wait, and was cut short: use task.shield() in it"
   end
+  if task.catches == 0 or not coroutine.isyieldable() then return end
+  if task.catches < CATCHES_MAX then return M.pass(task) end
   report_once "a cancelled task keeps catching its cancellation: after pcall(), raise errors that you do not handle"
   if may_close(task) then coroutine.yield(CLOSE) end
   M.await_uncancelled(task, function(callback) loop.after(CATCH_PAUSE_MS, callback) end)

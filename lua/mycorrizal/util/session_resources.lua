@@ -27,7 +27,7 @@ local RECHECK_FIRST_MS <const>, RECHECK_MAX_MS <const> = 2, 500
 ---@field handover myco.handover? Holds the subscriptions and watches of a script's previous version.
 ---@field inherited myco.owner? Owns what earlier runs of its script have passed on.
 ---@field parked_watches table[]? On `inherited`: the watches that wait for the next run.
----@field skipping_token string? On `inherited`: a watch's token that would skip changes.
+---@field interrupted_watches table<string, string>? On `inherited`: those that no run took, with a token that skips.
 ---@field unreported_aborts integer? Counts the aborts of its code whose error has not reached `on_error`.
 local Owner <const> = { __tostring = function(self) return self.name end }
 
@@ -140,6 +140,12 @@ end
 
 local acquisitions <const> = setmetatable({}, { __mode = "k" }) -- By lock: which task acquired it, and when.
 
+--- Cancels the running task if its owner has ended, and it has finished the critical section that it was in.
+function M.refuse_new_critical_section()
+  local running <const> = M.running_task()
+  if running and running.last_lock and not sequence_by_object[running.last_lock] then running:cancel() end
+end
+
 --- Like track(), for a lock that the running task has just acquired.
 ---@generic T: table
 ---@param lock T
@@ -200,16 +206,22 @@ function M.user_of(object)
   return is_ongoing(call) and (call.parent or call).serves or nil
 end
 
--- Returns the tasks without a parent that were in a critical section when the owner ended, and still are. An old lock,
--- or one of a script's start(), is held for as long as its owner runs.
+-- Returns the tasks that were in a critical section when the owner ended and still are, and their ancestors. An old
+-- lock, or one of a script's start(), is held for as long as its owner runs.
 local function tasks_in_critical_sections(objects, ending)
   local found <const> = {}
   for _, object in ipairs(objects) do
     local acquired <const> = acquisitions[object]
     local age_ms <const>, holder = acquired and ending.began_ms - acquired.time_ms, acquired and acquired.task
-    if holder and holder.status == "running" and not holder.runs_start and age_ms >= 0 and age_ms < M.GRACE_MS then
-      while holder.parent do holder = holder.parent end
-      found[holder] = true
+    if holder and holder.status == "running" and not holder.runs_start and age_ms >= 0 and age_ms < M.GRACE_MS
+      and not M.user_of(object) then
+      holder.last_lock, found[holder] = holder.last_lock or object, "holder"
+      while holder.parent do holder, found[holder.parent] = holder.parent, found[holder.parent] or "ancestor" end
+    end
+  end
+  for ancestor, role in pairs(found) do
+    for _, child in ipairs(role == "ancestor" and ancestor.children or {}) do
+      if not found[child] then child:cancel() end
     end
   end
   return found

@@ -92,7 +92,7 @@ local DEFAULT_OPTIONS <const> = {
 ---@field private native any the server's handle in the C module
 ---@field private poll myco.io.poll
 ---@field private routes { handler: function, names: string[], pattern: string }[]
----@field private route_ids table<string, integer> by method and path
+---@field private route_ids table<string, integer> by method and pattern
 ---@field private blocked_senders table<any, fun(is_connected: boolean)[]> by request: senders waiting for buffer space
 ---@field private sockets table<any, myco.http.socket> open WebSockets, by the key of their request
 ---@field private pending table<any, { left: fun()? }> by request: the object to notify if the client leaves
@@ -108,7 +108,7 @@ Route.__index = Route
 local function install_route(route)
   local server <const>, id <const> = route.server, route.id
   if not server.native:route(id, route.method, route.path, route.body_size, route.patience_ms) then return false end
-  server.routes[id], server.route_ids[route.method .. " " .. route.path] = route, id
+  server.routes[id], server.route_ids[route.method .. route.pattern] = route, id
   return true
 end
 
@@ -119,12 +119,12 @@ function Route:close()
   if self.server.closed or self.server.routes[self.id] ~= self then return end
   if self.replaced then return install_route(self.replaced) end
   self.server.native:unroute(self.id)
-  self.server.route_ids[self.method .. " " .. self.path] = nil
+  self.server.route_ids[self.method .. self.pattern] = nil
 end
 
 -- Returns the route if an earlier version of the running script has added it.
-local function find_inherited_route(server, method, path)
-  local route <const> = server.routes[server.route_ids[method .. " " .. path]]
+local function find_inherited_route(server, method, pattern)
+  local route <const> = server.routes[server.route_ids[method .. pattern]]
   local owner <const> = session_resources.owner_of()
   if not route or not owner or owner == owner.inherited then return nil end
   local holder <const> = session_resources.is_resource(route) and route or server
@@ -296,7 +296,7 @@ function Server:route(method, path, options, handler)
   if not path:find("^/[^%s?#]*$") then error(("'%s' is not a valid route path"):format(path), 2) end
   if not method:find("^%u+$") then error(("'%s' is not a valid HTTP method"):format(method), 2) end
   local pattern, names = compile_route(path)
-  local replaced <const> = find_inherited_route(self, method, path)
+  local replaced <const> = find_inherited_route(self, method, pattern)
   local route <const> = setmetatable({
     server = self, id = replaced and replaced.id or #self.routes + 1, method = method, path = path, handler = handler,
     pattern = pattern, names = names, body_size = text.size_bytes(route_options.body or "10MiB"),

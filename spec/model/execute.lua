@@ -34,15 +34,20 @@ end
 local function run_driver(binding, directory)
   local program <const>, arguments <const> = command_of(binding, directory .. "/program")
   local environment <const> = { "TMPDIR=" .. directory }
-  for name, value in pairs(uv.os_environ()) do environment[#environment + 1] = name ~= "TMPDIR" and name .. "=" .. value or nil end
+  for name, value in pairs(uv.os_environ()) do
+    environment[#environment + 1] = name ~= "TMPDIR" and name .. "=" .. value or nil
+  end
   local output <const> = assert(uv.fs_open(directory .. "/history", "w", tonumber("600", 8)))
   local log <const> = assert(uv.fs_open(directory .. "/log", "w", tonumber("600", 8)))
   local has_ended, failure = false, nil
-  local process <const> = assert(uv.spawn(program, { args = arguments, env = environment, stdio = { nil, output, log } },
-    function(status, signal)
+  local process <const> = assert(
+    uv.spawn(program, { args = arguments, env = environment, stdio = { nil, output, log } }, function(status, signal)
       has_ended = true
-      failure = failure or (status ~= 0 or signal ~= 0) and ("the driver ended with status %d and signal %d"):format(status, signal) or nil
-    end))
+      failure = failure
+        or (status ~= 0 or signal ~= 0) and ("the driver ended with status %d and signal %d"):format(status, signal)
+        or nil
+    end)
+  )
   while not has_ended do
     task.sleep "20ms"
     if not has_ended and os.time() - assert(uv.fs_fstat(output)).mtime.sec > SILENCE_LIMIT_S then
@@ -68,7 +73,8 @@ function M.run(program, binding, known_failures)
   if failure then
     local is_hang <const> = failure:find "hangs"
     table.insert(run.violations, 1, {
-      rule = is_hang and "hang" or "crash", id = 1, text = is_hang and failure or failure .. "\n" .. run.log:sub(-LOG_TAIL_SIZE),
+      rule = is_hang and "hang" or "crash", id = 1,
+      text = is_hang and failure or failure .. "\n" .. run.log:sub(-LOG_TAIL_SIZE),
     })
   end
   return run

@@ -26,7 +26,9 @@ local function parse_items(text)
   local items <const> = {}
   for i, item in ipairs(programs.split(text, ",")) do
     items[i] = programs.split(item, ":")
-    for j, field in ipairs(items[i]) do items[i][j] = unescape(field) end
+    for j, field in ipairs(items[i]) do
+      items[i][j] = unescape(field)
+    end
   end
   return items
 end
@@ -45,9 +47,20 @@ function RECORDS.call(history, index, ms, id, rest)
   local line <const> = assert(history.lines[tonumber(id)], "the history has a call that the program lacks")
   local resolved <const> = parse_fields(rest)
   local call <const> = {
-    id = line.id, line = line, actor = line.actor, verb = line.verb, args = setmetatable(resolved, { __index = line.args }),
-    node = tonumber(line.args.node), run = resolved.run, start = index, start_ms = ms, finish = math.huge,
-    finish_ms = math.huge, result = {}, events = {}, completions = 0,
+    id = line.id,
+    line = line,
+    actor = line.actor,
+    verb = line.verb,
+    args = setmetatable(resolved, { __index = line.args }),
+    node = tonumber(line.args.node),
+    run = resolved.run,
+    start = index,
+    start_ms = ms,
+    finish = math.huge,
+    finish_ms = math.huge,
+    result = {},
+    events = {},
+    completions = 0,
   }
   history.calls[#history.calls + 1], history.by_id[line.id] = call, call
 end
@@ -70,14 +83,18 @@ end
 function RECORDS.used(history, _, _, name) history.used[name] = true end
 
 function RECORDS.stall(history, index, ms, duration)
-  while index > 1 and history.times[index] >= ms - tonumber(duration) do index = index - 1 end
+  while index > 1 and history.times[index] >= ms - tonumber(duration) do
+    index = index - 1
+  end
   history.first_stall = history.first_stall or index
 end
 
 --- Returns the calls, in the order in which they started, and the events. An incomplete last line is ignored.
 function M.parse(program, text)
   local history <const> = { calls = {}, events = {}, by_id = {}, used = {}, lines = {}, times = {} }
-  for _, line in ipairs(program) do history.lines[line.id] = line end
+  for _, line in ipairs(program) do
+    history.lines[line.id] = line
+  end
   local index = 0
   for row in text:gmatch "([^\n]*)\n" do
     index = index + 1

@@ -17,7 +17,11 @@ local options <const> = { jobs = "2", shrink = "120", output = "build/model" }
 local paths <const> = {}
 for i, word in ipairs(arg) do
   local option <const> = i > 1 and arg[i - 1]:match "^%-%-(%l+)$"
-  if option and option ~= "program" then options[option] = word elseif not word:find "^%-%-" then paths[#paths + 1] = word end
+  if option and option ~= "program" then
+    options[option] = word
+  elseif not word:find "^%-%-" then
+    paths[#paths + 1] = word
+  end
 end
 local chosen_bindings <const> = programs.split(options.bindings, ",")
 
@@ -40,7 +44,15 @@ local function print_shrunk(case, rule, stem)
   end, function() return os.time() < deadline end)
   if shortest == case.program then return comment(case.name .. ": the failure did not recur, so it was not shrunk") end
   execute.write_file(stem .. ".shrunk", programs.format(shortest))
-  comment(("%s: %s shrinks to %d lines, in %s.shrunk:\n%s"):format(case.name, rule, #shortest, stem, programs.format(shortest)))
+  comment(
+    ("%s: %s shrinks to %d lines, in %s.shrunk:\n%s"):format(
+      case.name,
+      rule,
+      #shortest,
+      stem,
+      programs.format(shortest)
+    )
+  )
 end
 
 local function explain(case, run)
@@ -50,10 +62,22 @@ local function explain(case, run)
   execute.write_file(stem .. ".log", run.log)
   for i, violation in ipairs(run.violations) do
     if i > VIOLATIONS_SHOWN then break end
-    comment(("%s: %s\n  at %s"):format(violation.rule, violation.text:sub(1, 3000), programs.format_line(run.history.lines[violation.id])))
+    comment(
+      ("%s: %s\n  at %s"):format(
+        violation.rule,
+        violation.text:sub(1, 3000),
+        programs.format_line(run.history.lines[violation.id])
+      )
+    )
   end
-  comment(("%d violations; see %s.history, and replay with: spec/model/run --bindings %s --program %s.program")
-    :format(#run.violations, stem, case.binding, stem))
+  comment(
+    ("%d violations; see %s.history, and replay with: spec/model/run --bindings %s --program %s.program"):format(
+      #run.violations,
+      stem,
+      case.binding,
+      stem
+    )
+  )
   -- Each step would wait for the hang, and one shrunk failure is enough to start with.
   local rule <const> = run.violations[1].rule
   if options.shrink ~= "0" and rule ~= "hang" and totals.failed == 1 then print_shrunk(case, rule, stem) end
@@ -61,7 +85,9 @@ end
 
 local function run_case(case)
   local run <const> = execute.run(case.program, case.binding, KNOWN_FAILURES)
-  for name in pairs(run.history.used) do used[bindings.language(case.binding)][name] = true end
+  for name in pairs(run.history.used) do
+    used[bindings.language(case.binding)][name] = true
+  end
   totals.calls = totals.calls + #run.history.calls
   totals.stalled = totals.stalled + (run.history.first_stall and 1 or 0)
   totals.inconclusive = totals.inconclusive + (run.model.is_inconclusive and 1 or 0)
@@ -71,9 +97,12 @@ end
 
 local function generated(binding, seed, is_wide)
   return {
-    binding = binding, seed = seed, name = ("%s, %s %d"):format(binding, is_wide and "wide seed" or "seed", seed),
+    binding = binding,
+    seed = seed,
+    name = ("%s, %s %d"):format(binding, is_wide and "wide seed" or "seed", seed),
     program = generator.generate {
-      seed = seed, binding = binding, is_wide = is_wide, steps = is_wide and WIDE_STEPS or nil, known_failures = KNOWN_FAILURES,
+      seed = seed, binding = binding, is_wide = is_wide, steps = is_wide and WIDE_STEPS or nil,
+      known_failures = KNOWN_FAILURES,
     },
   }
 end
@@ -83,10 +112,14 @@ local function run_all(next_case)
   local workers <const> = {}
   for i = 1, tonumber(options.jobs) do
     workers[i] = task.spawn(function()
-      for case in next_case do run_case(case) end
+      for case in next_case do
+        run_case(case)
+      end
     end)
   end
-  for _, worker in ipairs(workers) do worker:join() end
+  for _, worker in ipairs(workers) do
+    worker:join()
+  end
 end
 
 -- The bindings take turns, so that each gets other seeds.
@@ -105,14 +138,16 @@ local function run_files()
     local path <const> = table.remove(paths, 1)
     local file <close> = path and assert(io.open(path))
     local text <const> = file and file:read "a"
-    return text and {
-      binding = text:match "# binding: (%S+)" or chosen_bindings[1], seed = "replay-" .. path:match "([^/.]+)[^/]*$",
-      name = path, program = programs.parse(text),
-    }
+    return text
+      and {
+        binding = text:match "# binding: (%S+)" or chosen_bindings[1], seed = "replay-" .. path:match "([^/.]+)[^/]*$",
+        name = path, program = programs.parse(text),
+      }
   end)
 end
 
--- Short programs can miss a rare option by chance, so long ones follow until everything is used, or clearly will not be.
+-- Short programs can miss a rare option by chance, so long ones follow until everything is used, or clearly will not
+-- be.
 local function check_coverage(language, variants, seed)
   local count = 0
   run_all(function()
@@ -148,6 +183,13 @@ else
   run_seeds(tonumber(first), tonumber(last) or tonumber(first), math.huge, options.wide ~= nil)
 end
 print("1.." .. totals.runs)
-comment(("%d of %d failed, with %d calls; the machine stalled in %d, and the search for an order gave up in %d")
-  :format(totals.failed, totals.runs, totals.calls, totals.stalled, totals.inconclusive))
+comment(
+  ("%d of %d failed, with %d calls; the machine stalled in %d, and the search for an order gave up in %d"):format(
+    totals.failed,
+    totals.runs,
+    totals.calls,
+    totals.stalled,
+    totals.inconclusive
+  )
+)
 os.exit(totals.failed == 0)

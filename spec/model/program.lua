@@ -6,14 +6,18 @@ local M <const> = {}
 function M.add(program, actor, verb, args)
   local last <const> = program[#program]
   local line <const> = { id = last and last.id + 1 or 1, actor = actor, verb = verb, args = {} }
-  for name, value in pairs(args or {}) do line.args[name] = value == true and "1" or value and tostring(value) or nil end
+  for name, value in pairs(args or {}) do
+    line.args[name] = value == true and "1" or value and tostring(value) or nil
+  end
   program[#program + 1] = line
   return line
 end
 
 function M.format_line(line)
   local words <const> = {}
-  for name, value in pairs(line.args) do words[#words + 1] = name .. "=" .. value:gsub(" ", "+") end
+  for name, value in pairs(line.args) do
+    words[#words + 1] = name .. "=" .. value:gsub(" ", "+")
+  end
   table.sort(words)
   table.insert(words, 1, ("%d %d %s"):format(line.id, line.actor, line.verb))
   return table.concat(words, " ")
@@ -21,7 +25,9 @@ end
 
 function M.format(program)
   local lines <const> = {}
-  for i, line in ipairs(program) do lines[i] = M.format_line(line) .. "\n" end
+  for i, line in ipairs(program) do
+    lines[i] = M.format_line(line) .. "\n"
+  end
   return table.concat(lines)
 end
 
@@ -31,7 +37,9 @@ function M.parse(text)
     local id <const>, actor <const>, verb <const>, rest <const> = row:match "^(%d+) (%d+) (%S+)(.*)$"
     if not id then error("expected `ID ACTOR VERB key=value…`, but found: " .. row, 0) end
     local args <const> = {}
-    for name, value in rest:gmatch "([%w_]+)=(%S*)" do args[name] = value:gsub("%+", " ") end
+    for name, value in rest:gmatch "([%w_]+)=(%S*)" do
+      args[name] = value:gsub("%+", " ")
+    end
     program[#program + 1] = { id = tonumber(id), actor = tonumber(actor), verb = verb, args = args }
   end
   return program
@@ -41,14 +49,18 @@ end
 function M.split(text, separator)
   local parts <const> = {}
   if not text or text == "" then return parts end
-  for part in (text .. separator):gmatch("(.-)" .. separator) do parts[#parts + 1] = part end
+  for part in (text .. separator):gmatch("(.-)" .. separator) do
+    parts[#parts + 1] = part
+  end
   return parts
 end
 
 --- Returns the options in the spec of a septum or stream, such as "kind=durable shards=2".
 function M.spec_options(spec)
   local options <const> = {}
-  for name, value in (spec or ""):gmatch "([%w_]+)=(%S+)" do options[name] = tonumber(value) or value end
+  for name, value in (spec or ""):gmatch "([%w_]+)=(%S+)" do
+    options[name] = tonumber(value) or value
+  end
   return options
 end
 

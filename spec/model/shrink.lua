@@ -24,7 +24,9 @@ end
 local function without(program, units, first, last)
   local removed <const>, rest <const> = {}, {}
   for index = first, math.min(last, #units) do
-    for line in pairs(units[index]) do removed[line] = true end
+    for line in pairs(units[index]) do
+      removed[line] = true
+    end
   end
   for _, line in ipairs(program) do
     local is_idle_join <const> = line.verb == "join" and (rest[#rest].verb == "join" or rest[#rest].verb == "settle")
@@ -42,7 +44,8 @@ local function without_waits(program)
   return rest
 end
 
---- Returns the shortest program that it finds for which `fails` returns true. It stops early if `has_time` returns false.
+--- Returns the shortest program that it finds for which `fails` returns true. It stops early if `has_time` returns
+--- false.
 function M.shrink(program, fails, has_time)
   local shortest = without_waits(program)
   if not fails(shortest) then return program end
@@ -53,7 +56,9 @@ function M.shrink(program, fails, has_time)
     while last >= 1 and has_time() do
       local first <const> = math.max(last - size + 1, 1)
       local candidate <const> = without(shortest, units, first, last)
-      if fails(candidate) then shortest, units = candidate, removable_units(candidate) end
+      if fails(candidate) then
+        shortest, units = candidate, removable_units(candidate)
+      end
       last = first - 1
     end
     size = math.min(size // 2, #units)

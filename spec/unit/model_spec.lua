@@ -45,9 +45,13 @@ local PROGRAM <const> = [[
 
 local function row(pattern) return "%d+ " .. pattern .. "[^\n]*\n" end
 
-local function drop(pattern) return function(text) return text:gsub(row(pattern), "") end end
+local function drop(pattern)
+  return function(text) return text:gsub(row(pattern), "") end
+end
 
-local function replace(pattern, replacement) return function(text) return text:gsub(pattern, replacement, 1) end end
+local function replace(pattern, replacement)
+  return function(text) return text:gsub(pattern, replacement, 1) end
+end
 
 -- Copies a line of the history, or moves it, to just after another.
 local function copy(pattern, after, is_moved)
@@ -86,7 +90,9 @@ describe("the API model", function()
 
   local function broken_rules(text)
     local rules <const> = {}
-    for _, violation in ipairs((judge.judge(histories.parse(program, text)))) do rules[violation.rule] = violation.text end
+    for _, violation in ipairs((judge.judge(histories.parse(program, text)))) do
+      rules[violation.rule] = violation.text
+    end
     return rules
   end
 
@@ -95,8 +101,13 @@ describe("the API model", function()
     program = programs.parse(PROGRAM)
     helper.write(directory .. "/program", programs.format(program))
     local process <const> = helper.spawn {
-      "env", "TMPDIR=" .. directory, ("PATH=%s/bin:%s"):format(helper.build, os.getenv "PATH"),
-      "mycorrizal", "lua", "spec/model/lua/driver.lua", directory .. "/program",
+      "env",
+      "TMPDIR=" .. directory,
+      ("PATH=%s/bin:%s"):format(helper.build, os.getenv "PATH"),
+      "mycorrizal",
+      "lua",
+      "spec/model/lua/driver.lua",
+      directory .. "/program",
     }
     assert.equal(0, process:wait_end(), process.err)
     -- After a stall of the machine, the model would allow what a fault allows.
@@ -125,7 +136,9 @@ describe("the API model", function()
       return text:find "\n9 0 put" and text:find "\n24 0 get"
     end
     local ids <const> = {}
-    for i, line in ipairs(shrink.shrink(program, fails, function() return true end)) do ids[i] = line.id end
+    for i, line in ipairs(shrink.shrink(program, fails, function() return true end)) do
+      ids[i] = line.id
+    end
     assert.same({ 1, 2, 3, 7, 9, 24, 27 }, ids)
   end)
 

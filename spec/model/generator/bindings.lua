@@ -9,8 +9,9 @@ local MISSING <const> = {
   -- A node on its own thread, as in the test kit, cannot call Lua functions. The binding "lua-main" has other nodes.
   ["lua on a thread"] = "loader writer",
   go = [[try_get take_job *.cancel append swap take expire process processor update edit elements hash_incr *.initial
-    *.version_min watch.keys_only watch_token subscribe.window writer_flush alter reshard reshard_cancel drain backup raft_transfer sync flush
-    gather publish_later cancel_later cron_message cron_pause cron_resume cron_fire request.header list retry_job
+    *.version_min watch.keys_only watch_token subscribe.window writer_flush alter reshard reshard_cancel drain backup
+    raft_transfer sync flush gather publish_later
+    cancel_later cron_message cron_pause cron_resume cron_fire request.header list retry_job
     cron_job.missed work.limit stream_batch stream_sequenced producer_info delete_producer select stream_count
     subject_counts purge trim delete_message commit_offset delete_group stream_info stream_publish.ttl
     stream_publish.rollup stream_publish.if_subject_last stream_publish.if_last_id consume.pull consume.pending
@@ -21,7 +22,9 @@ local MISSING <const> = {
 local missing_by_language <const> = {}
 for language, words in pairs(MISSING) do
   missing_by_language[language] = {}
-  for word in words:gmatch "%S+" do missing_by_language[language][word] = true end
+  for word in words:gmatch "%S+" do
+    missing_by_language[language][word] = true
+  end
 end
 
 --- Returns "c", "lua" or "go".

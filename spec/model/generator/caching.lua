@@ -12,7 +12,8 @@ end
 
 local function loader(g)
   g:open("loader", {
-    septum = g:pick(g.inventory.septa), ttl = g:maybe(40, 10 * names.MINUTE), timeout = g:timeout(), loads_max = g:maybe(30, 1),
+    septum = g:pick(g.inventory.septa), ttl = g:maybe(40, 10 * names.MINUTE), timeout = g:timeout(),
+    loads_max = g:maybe(30, 1),
   })
 end
 
@@ -31,7 +32,8 @@ end
 local function writer(g)
   if not g.written_septum then return end
   local line <const> = g:open("writer", {
-    septum = g.written_septum, name = "w", prefix = g.writer_prefix, size = g:maybe(30, 2), every = 20, fails = g:maybe(20),
+    septum = g.written_septum, name = "w", prefix = g.writer_prefix, size = g:maybe(30, 2), every = 20,
+    fails = g:maybe(20),
   })
   g.inventory.writers[1] = line and { g.written_septum, "w" }
 end
@@ -46,7 +48,8 @@ function M.restore(g)
   if g.inventory.writers[1] then writer(g) end
 end
 
--- Writers run on real time, and take each shard's changes in order. A last write to each shard shows that they are done.
+-- Writers run on real time, and take each shard's changes in order. A last write to each shard shows that they are
+-- done.
 function M.audit(g)
   if not g.inventory.writers[1] then return end
   for _, tag in ipairs(g.writer_prefix and { g.writer_prefix } or names.TAGS) do

@@ -24,7 +24,10 @@ local function barrier(g)
   local leave <const> = g:maybe(30)
   g.inside = nil
   for _ = 1, 2 do
-    g:add("barrier", { name = "gate", parties = 2, wait = 200, leave = leave, nowait = true, node = g:between(1, g.nodes) })
+    g:add(
+      "barrier",
+      { name = "gate", parties = 2, wait = 200, leave = leave, nowait = true, node = g:between(1, g.nodes) }
+    )
   end
 end
 
@@ -33,18 +36,24 @@ local function campaign(g)
   for _, handle in ipairs(g:open_handles "campaign") do
     if handle.args.name == name and (handle.node == g.node or g.is_sequential) then return g:close(handle) end
   end
-  g:open("campaign", { name = name, priority = g:maybe(30, 1, 5), labels = g:maybe(30, "zone=a"), cooldown = g:maybe(20, 50) })
+  g:open(
+    "campaign",
+    { name = name, priority = g:maybe(30, 1, 5), labels = g:maybe(30, "zone=a"), cooldown = g:maybe(20, 50) }
+  )
 end
 
 local function observe(g) g:open("observe", { name = g:pick(names.SHARED) }) end
 
 local function transfer(g)
-  if not g.is_sequential then g:add("transfer", { name = g:pick(names.SHARED), to = "n" .. g:between(1, g.nodes), timeout = g:timeout() }) end
+  if not g.is_sequential then
+    g:add("transfer", { name = g:pick(names.SHARED), to = "n" .. g:between(1, g.nodes), timeout = g:timeout() })
+  end
 end
 
 local function advertise(g)
   g:open("advertise", {
-    name = g:pick(names.SHARED), address = g:value "host" .. ":80", version = g:maybe(50, "2"), tag = g:maybe(50, "eu"),
+    name = g:pick(names.SHARED), address = g:value "host" .. ":80", version = g:maybe(50, "2"),
+    tag = g:maybe(50, "eu"),
   })
 end
 
@@ -60,7 +69,8 @@ end
 
 local function overview(g) g:add(g:pick { "sync", "overview" }, { timeout = g:timeout() }) end
 
-M.steps = { lock, lock, lock, release, barrier, campaign, campaign, observe, transfer, advertise, health, lookup, overview }
+M.steps =
+  { lock, lock, lock, release, barrier, campaign, campaign, observe, transfer, advertise, health, lookup, overview }
 
 -- A request that waits for a lock must get its result, whatever happens to its node.
 function M.occupy(g)
@@ -72,9 +82,13 @@ end
 
 -- Once everything is closed, each lock must be free, a new candidate must win, and only a new service may be listed.
 function M.audit(g)
-  for _, verb in ipairs { "lock", "campaign", "advertise", "channel" } do g:close_all(verb) end
+  for _, verb in ipairs { "lock", "campaign", "advertise", "channel" } do
+    g:close_all(verb)
+  end
   for _, name in ipairs(names.SHARED) do
-    for _ = 1, PERMITS[name] do g:open("lock", { name = name, permits = PERMITS[name], wait = 20000 }) end
+    for _ = 1, PERMITS[name] do
+      g:open("lock", { name = name, permits = PERMITS[name], wait = 20000 })
+    end
     g:direct("await", { word = "gained-" .. g:open("campaign", { name = name }).id })
   end
   local address <const> = g:value "host" .. ":80"

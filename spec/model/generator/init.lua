@@ -77,7 +77,9 @@ function Generator:direct(verb, args) return programs.add(self.program, 0, verb,
 --- Adds a call that opens a handle. `trigger` adds a call that makes the handle's callback run.
 function Generator:open(verb, args, trigger)
   local line <const> = self:add(verb, args)
-  if line then table.insert(self.handles, { id = line.id, verb = verb, node = self.node, args = args, trigger = trigger }) end
+  if line then
+    table.insert(self.handles, { id = line.id, verb = verb, node = self.node, args = args, trigger = trigger })
+  end
   return line
 end
 
@@ -128,7 +130,11 @@ local function run_step(g, step)
   local host <const> = g:maybe_racy(20) and g:pick(g:open_handles())
   if not (host and host.trigger) then return step(g) end
   g.node, g.inside = host.node, host.id
-  if g:chance(25) then g:close(host) else step(g) end
+  if g:chance(25) then
+    g:close(host)
+  else
+    step(g)
+  end
   g.inside = nil
   host.trigger(g)
 end
@@ -143,7 +149,9 @@ local function choose_features(g, options)
       table.move(feature.steps, 1, #feature.steps, #steps + 1, steps)
     end
   end
-  for _ = 1, #steps // 20 do steps[#steps + 1] = close_any end
+  for _ = 1, #steps // 20 do
+    steps[#steps + 1] = close_any
+  end
   return chosen, steps
 end
 
@@ -180,8 +188,15 @@ end
 --- - `known_failures`: the names of the failures that the program avoids.
 function M.generate(options)
   local g <const> = setmetatable({
-    state = options.seed, binding = options.binding, nodes = options.nodes or 3, is_sequential = options.is_sequential,
-    keeps_time = options.keeps_time, without = options.without or {}, value_size = options.value_size, known_failures = options.known_failures or {}, handles = {},
+    state = options.seed,
+    binding = options.binding,
+    nodes = options.nodes or 3,
+    is_sequential = options.is_sequential,
+    keeps_time = options.keeps_time,
+    without = options.without or {},
+    value_size = options.value_size,
+    known_failures = options.known_failures or {},
+    handles = {},
     program = { inventory = { septa = {}, streams = {}, queues = {}, schedules = {}, writers = {} } },
   }, Generator)
   g.inventory = g.program.inventory
@@ -198,7 +213,9 @@ function M.generate(options)
   if not g.keeps_time then g:direct("advance", { ms = FINAL_ADVANCE_MS }) end
   run_hooks(g, features, "audit")
   g:direct "settle"
-  for _, handle in ipairs(g:open_handles()) do g:close(handle) end
+  for _, handle in ipairs(g:open_handles()) do
+    g:close(handle)
+  end
   if not g.is_sequential then obstacles.add(g, options.is_wide) end
   return g.program
 end

@@ -11,18 +11,20 @@ function M.setup(g)
   for _, queue in ipairs(QUEUES) do
     if g:chance(50) then
       g:add("limit", {
-        queue = queue, concurrency = g:maybe(50, 1, 2), key_concurrency = g:maybe(70, 1, 1, 2), rate = g:maybe_racy(25, 200),
-        key_rate = g:maybe_racy(25, 200),
+        queue = queue, concurrency = g:maybe(50, 1, 2), key_concurrency = g:maybe(70, 1, 1, 2),
+        rate = g:maybe_racy(25, 200), key_rate = g:maybe_racy(25, 200),
       })
     end
   end
 end
 
---- Returns the arguments of a job. The letters of its payload make workers fail (f), fail with a delay (r), fail for good
---- (k), postpone (p), report progress (g), push a successor (n, or N after a long time), be slow (s) or very slow (o).
+--- Returns the arguments of a job. The letters of its payload make workers fail (f), fail with a delay (r), fail for
+--- good (k), postpone (p), report progress (g), push a successor (n, or N after a long time), be slow (s) or very slow
+--- (o).
 function M.job_args(g)
   local queue <const> = g:pick(QUEUES)
-  local actions <const> = g:maybe(40, "f", "ff", "r", "k", "p", "pf", "g", "n", "n") or g:maybe_racy(40, "s", "s", "o", "N")
+  local actions <const> = g:maybe(40, "f", "ff", "r", "k", "p", "pf", "g", "n", "n")
+    or g:maybe_racy(40, "s", "s", "o", "N")
   local id <const> = g:maybe(20, "u1", "u2") or g:maybe(70, "id" .. #g.program + 1)
   if id then table.insert(g.job_ids, { queue = queue, id = id }) end
   local args <const> = {
@@ -44,7 +46,10 @@ end
 local function pipeline(g)
   local queue <const>, key <const> = g:pick(QUEUES), g:pick { "k1", "k2" }
   for _ = 1, g:between(3, 6) do
-    g:add("push", { queue = queue, job = g:value("j", g:maybe_racy(70, "s")), job_key = key, nowait = g:maybe_racy(100) })
+    g:add(
+      "push",
+      { queue = queue, job = g:value("j", g:maybe_racy(70, "s")), job_key = key, nowait = g:maybe_racy(100) }
+    )
   end
 end
 
@@ -53,8 +58,11 @@ local function work(g, queue)
   for _, handle in ipairs(g.is_sequential and g:open_handles "work" or {}) do
     if handle.args.queue == queue then return end
   end
-  g:open("work", { queue = queue, concurrency = g:maybe_racy(40, 3), limit = g:maybe_racy(15, 300) },
-    function() g:add("push", { queue = queue, job = g:value "j" }) end)
+  g:open(
+    "work",
+    { queue = queue, concurrency = g:maybe_racy(40, 3), limit = g:maybe_racy(15, 300) },
+    function() g:add("push", { queue = queue, job = g:value "j" }) end
+  )
 end
 
 local function take(g)
@@ -71,7 +79,10 @@ local function pause(g) g:add(g:pick { "pause", "resume", "resume" }, { queue = 
 
 local function list(g)
   if g:chance(30) then return g:add("list", { what = "queues" }) end
-  g:add("list", { what = "jobs", queue = g:pick(QUEUES), state = g:maybe(40, "waiting", "dead"), limit = g:maybe(20, 500) })
+  g:add(
+    "list",
+    { what = "jobs", queue = g:pick(QUEUES), state = g:maybe(40, "waiting", "dead"), limit = g:maybe(20, 500) }
+  )
 end
 
 local function cron(g)
@@ -79,9 +90,10 @@ local function cron(g)
   if g.is_sequential or #g.inventory.schedules >= 4 then return end
   local skip_overlap <const> = g:maybe(30)
   g:add("cron_job", {
-    name = name, queue = g:pick(QUEUES), job = g:value "j", missed = g:maybe(50, "once", "all"), skip_overlap = skip_overlap,
-    job_key = not skip_overlap and g:maybe(30, "k3"), priority = g:maybe(30, 2), retries = g:maybe(30, 8),
-    backoff = g:maybe(30, 20), job_timeout = g:maybe(30, 10 * names.MINUTE), fence = g:fence(),
+    name = name, queue = g:pick(QUEUES), job = g:value "j", missed = g:maybe(50, "once", "all"),
+    skip_overlap = skip_overlap, job_key = not skip_overlap and g:maybe(30, "k3"), priority = g:maybe(30, 2),
+    retries = g:maybe(30, 8), backoff = g:maybe(30, 20), job_timeout = g:maybe(30, 10 * names.MINUTE),
+    fence = g:fence(),
   })
   table.insert(g.inventory.schedules, name)
 end
@@ -91,7 +103,8 @@ local function manage_schedule(g)
   if name then g:add(g:pick { "cron_pause", "cron_resume", "cron_fire", "cron_delete" }, { name = name }) end
 end
 
-M.steps = { push, push, push, push, push, pipeline, work, work, work, take, manage_job, pause, list, cron, manage_schedule }
+M.steps =
+  { push, push, push, push, push, pipeline, work, work, work, take, manage_job, pause, list, cron, manage_schedule }
 
 function M.occupy(g)
   local queue <const> = g:pick(QUEUES)
@@ -112,7 +125,9 @@ function M.restore(g)
 end
 
 function M.audit(g)
-  for _, queue in ipairs(QUEUES) do g:add("list", { what = "jobs", queue = queue }) end
+  for _, queue in ipairs(QUEUES) do
+    g:add("list", { what = "jobs", queue = queue })
+  end
 end
 
 return M

@@ -11,8 +11,14 @@ local FIELDS <const> = { "f", "g", "h" }
 local function spec(...) return (table.concat({ ... }, " "):gsub("%s+", " "):gsub(" $", "")) end
 
 local function common_options(g, name)
-  return spec(name == g.collections_septum and "types=yes" or "", "shards=" .. g:between(1, 4), g:option(25, "ttl=1h"), g:option(25, "read=local", "read=near"),
-    g:option(20, "compression=zstd compression_min=64"), g:option(10, "idle=1h"))
+  return spec(
+    name == g.collections_septum and "types=yes" or "",
+    "shards=" .. g:between(1, 4),
+    g:option(25, "ttl=1h"),
+    g:option(25, "read=local", "read=near"),
+    g:option(20, "compression=zstd compression_min=64"),
+    g:option(10, "idle=1h")
+  )
 end
 
 function M.setup(g)
@@ -20,11 +26,19 @@ function M.setup(g)
   g.collections_septum = g:pick { "d1", "c1", "c1" }
   g.resharded_septum = g.collections_septum == "d1" and "c1" or "d1"
   local replicas <const> = g.nodes < 3 and "" or g:option(40, "replicas=2", "replicas=2 min_in_sync=2")
-  local durable <const> = spec("kind=durable", common_options(g, "d1"), replicas, g:option(20, "replica_reads=no"),
-    g.has_store and g:maybe_racy(15, "level=object") or g:option(20, "level=replicated"))
+  local durable <const> = spec(
+    "kind=durable",
+    common_options(g, "d1"),
+    replicas,
+    g:option(20, "replica_reads=no"),
+    g.has_store and g:maybe_racy(15, "level=object") or g:option(20, "level=replicated")
+  )
   g.cache_evicts = g:maybe_racy(20)
-  local cache <const> = spec("kind=cache", common_options(g, "c1"),
-    g.cache_evicts and "entries=12 " .. g:pick { "eviction=lru", "eviction=lfu" } or "")
+  local cache <const> = spec(
+    "kind=cache",
+    common_options(g, "c1"),
+    g.cache_evicts and "entries=12 " .. g:pick { "eviction=lru", "eviction=lfu" } or ""
+  )
   g:add("septum", { name = "d1", spec = durable })
   g:add("septum", { name = "c1", spec = cache })
   g:add "processor"
@@ -47,7 +61,11 @@ end
 local function with_condition(g, args)
   local source <const> = g.version_sources[args.septum .. args.key]
   local condition <const> = g:maybe(30, "if_absent", "if_present", "if_version", "if_version")
-  if condition == "if_version" then args.if_version = source elseif condition then args[condition] = true end
+  if condition == "if_version" then
+    args.if_version = source
+  elseif condition then
+    args[condition] = true
+  end
   return args
 end
 
@@ -103,7 +121,10 @@ end
 local function pipeline(g)
   local septum <const>, key <const> = pick_septum(g), g:pick(names.TAGS) .. "2"
   for _ = 1, g:between(2, 5) do
-    g:add(g:pick { "put", "put", "append" }, { septum = septum, key = key, value = g:value "v", nowait = g:maybe_racy(100) })
+    g:add(
+      g:pick { "put", "put", "append" },
+      { septum = septum, key = key, value = g:value "v", nowait = g:maybe_racy(100) }
+    )
   end
   g:add("put", { septum = septum, key = key, value = g:value "v" })
 end
@@ -131,13 +152,21 @@ end
 local function scan(g)
   local tag <const> = g:pick(names.TAGS)
   g:add("scan", {
-    septum = pick_septum(g), prefix = g:maybe(50, tag, "{"), limit = g:maybe(50, 1, 2, 5), keys_only = g:maybe(20),
-    sorted = g:maybe(20), reverse = g:maybe(15), start = g:maybe(15, "{a}2", "{b}"), stop = g:maybe(15, "{c}2"),
+    septum = pick_septum(g),
+    prefix = g:maybe(50, tag, "{"),
+    limit = g:maybe(50, 1, 2, 5),
+    keys_only = g:maybe(20),
+    sorted = g:maybe(20),
+    reverse = g:maybe(15),
+    start = g:maybe(15, "{a}2", "{b}"),
+    stop = g:maybe(15, "{c}2"),
     timeout = g:timeout(),
   })
 end
 
-local function count(g) g:add("count", { septum = pick_septum(g), prefix = g:maybe(50, "{a}"), timeout = g:timeout() }) end
+local function count(g)
+  g:add("count", { septum = pick_septum(g), prefix = g:maybe(50, "{a}"), timeout = g:timeout() })
+end
 
 local function collection_target(g)
   local kind <const> = g:pick(TYPES)
@@ -147,8 +176,10 @@ local function collection_target(g)
 end
 
 local EDITS <const> = {
-  hash = { "put", "put", "drop", "replace" }, set = { "put", "put", "drop", "replace" },
-  list = { "insert", "insert", "insert", "set", "remove", "replace" }, sorted = { "put", "put", "drop", "remove" },
+  hash = { "put", "put", "drop", "replace" },
+  set = { "put", "put", "drop", "replace" },
+  list = { "insert", "insert", "insert", "set", "remove", "replace" },
+  sorted = { "put", "put", "drop", "remove" },
 }
 
 local function edit(g)
@@ -175,15 +206,24 @@ local function elements(g)
 end
 
 local function hash_incr(g)
-  g:add("hash_incr", { septum = g.collections_septum, key = "{a}hash", type = "hash", field = "n", delta = g:between(1, 5) })
+  g:add(
+    "hash_incr",
+    { septum = g.collections_septum, key = "{a}hash", type = "hash", field = "n", delta = g:between(1, 5) }
+  )
 end
 
 local function watch(g, previous)
   local septum <const> = previous and previous.args.septum or pick_septum(g)
   local prefix <const> = previous and previous.args.prefix or g:pick { "{", "{a}", "{b}" }
-  g:open("watch", {
-    septum = septum, prefix = prefix, resume = previous and previous.id, keys_only = not previous and g:maybe(15),
-  }, function() g:add("put", { septum = septum, key = (prefix == "{" and "{c}" or prefix) .. "1", value = g:value "v" }) end)
+  g:open(
+    "watch",
+    {
+      septum = septum, prefix = prefix, resume = previous and previous.id, keys_only = not previous and g:maybe(15),
+    },
+    function()
+      g:add("put", { septum = septum, key = (prefix == "{" and "{c}" or prefix) .. "1", value = g:value "v" })
+    end
+  )
 end
 
 local function resume_watch(g)
@@ -196,12 +236,15 @@ local function resume_watch(g)
 end
 
 local function alter(g)
-  g:add("alter", { name = pick_septum(g), spec = "value_size=" .. g:between(2, 4) .. "MiB", if_version = g:maybe(30, 1) })
+  g:add(
+    "alter",
+    { name = pick_septum(g), spec = "value_size=" .. g:between(2, 4) .. "MiB", if_version = g:maybe(30, 1) }
+  )
 end
 
 M.steps = {
-  get, get, get, try_get, put, put, put, put, remove, incr, modify, modify, set_ttl, pipeline, batch, commit, commit, scan,
-  count, edit, edit, edit, elements, elements, hash_incr, watch, watch, resume_watch, alter,
+  get, get, get, try_get, put, put, put, put, remove, incr, modify, modify, set_ttl, pipeline, batch, commit, commit,
+  scan, count, edit, edit, edit, elements, elements, hash_incr, watch, watch, resume_watch, alter,
 }
 
 function M.audit(g)
@@ -209,7 +252,9 @@ function M.audit(g)
     g:add("scan", { septum = septum })
     g:add("count", { septum = septum })
   end
-  for _, kind in ipairs(TYPES) do g:add("elements", { septum = g.collections_septum, key = "{a}" .. kind, type = kind }) end
+  for _, kind in ipairs(TYPES) do
+    g:add("elements", { septum = g.collections_septum, key = "{a}" .. kind, type = kind })
+  end
 end
 
 return M

@@ -13,8 +13,11 @@ local function subscribe(g)
   local slow <const> = g:maybe_racy(50, "block", "block", "block", "drop_oldest", "drop_newest", "disconnect")
   local subject <const> = pattern:gsub("^%*", "c"):gsub("[*>]", "x")
   g:open("subscribe", {
-    subject = pattern, queue = g:maybe_racy(20, "q" .. pattern:gsub("%W", { ["*"] = "s", [">"] = "t", ["."] = "-" })),
-    slow = slow, waiting = slow and g:maybe(70, 50000), window = (slow or g:chance(30)) and g:between(1, 4),
+    subject = pattern,
+    queue = g:maybe_racy(20, "q" .. pattern:gsub("%W", { ["*"] = "s", [">"] = "t", ["."] = "-" })),
+    slow = slow,
+    waiting = slow and g:maybe(70, 50000),
+    window = (slow or g:chance(30)) and g:between(1, 4),
     pause = slow and g:maybe(60, 300),
   }, function() g:add("publish", { subject = subject, value = g:value "m" }) end)
   if g:chance(50) then g:add("flush", { timeout = g:timeout() }) end
@@ -23,8 +26,8 @@ end
 local function publish(g)
   local id <const> = g:maybe(15, "i1", "i2")
   g:add("publish", {
-    subject = g:pick(names.SUBJECTS), value = streams.payload(g), id = id, fence = not id and g:fence(), header = g:maybe(25),
-    reply = g:maybe(5, "replies.of.others"),
+    subject = g:pick(names.SUBJECTS), value = streams.payload(g), id = id, fence = not id and g:fence(),
+    header = g:maybe(25), reply = g:maybe(5, "replies.of.others"),
   })
 end
 
@@ -40,8 +43,11 @@ end
 local function request(g)
   local verb <const> = g:pick { "request", "request", "gather" }
   g:add(verb, {
-    subject = g:pick { "c.x", "c.y" }, value = g:value "q", timeout = g.is_sequential and g.timeout_ms or 300,
-    count = verb == "gather" and (g.is_sequential and 1 or g:between(1, 2)), header = g:maybe(40),
+    subject = g:pick { "c.x", "c.y" },
+    value = g:value "q",
+    timeout = g.is_sequential and g.timeout_ms or 300,
+    count = verb == "gather" and (g.is_sequential and 1 or g:between(1, 2)),
+    header = g:maybe(40),
   })
 end
 
@@ -52,7 +58,8 @@ end
 
 local function publish_later(g)
   local id <const> = "t" .. #g.program + 1
-  local args <const> = { subject = g:pick(names.SUBJECTS), value = g:value "m", id = id, fence = g:fence(), timeout = g:timeout() }
+  local args <const> =
+    { subject = g:pick(names.SUBJECTS), value = g:value "m", id = id, fence = g:fence(), timeout = g:timeout() }
   args[g:pick { "delay", "at" }] = g:maybe_racy(40, 30) or 10 * names.MINUTE
   g:add("publish_later", args)
   table.insert(g.delayed_ids, id)
@@ -102,8 +109,8 @@ function M.occupy(g)
 end
 
 M.steps = {
-  subscribe, subscribe, subscribe, publish, publish, publish, burst, burst, request, drain, publish_later, manage_delayed, cron,
-  transact, transact, transact, channel, send,
+  subscribe, subscribe, subscribe, publish, publish, publish, burst, burst, request, drain, publish_later,
+  manage_delayed, cron, transact, transact, transact, channel, send,
 }
 
 return M

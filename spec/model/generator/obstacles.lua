@@ -6,12 +6,19 @@ local M <const> = {}
 local function fill_stream(g)
   g:add("stream", { name = "clogged", spec = "shards=1 entries=1 eviction=none", subjects = "z.>" })
   g:direct "settle"
-  for _ = 1, 2 do g:add("stream_publish", { stream = "clogged", subject = "z.x", value = g:value "m" }) end
+  for _ = 1, 2 do
+    g:add("stream_publish", { stream = "clogged", subject = "z.x", value = g:value "m" })
+  end
 end
 
 local function send_through_outbox(g)
   g:add("transact", {
-    septum = "d1", key = "{a}1", target = "{a}1", value = g:value "v", subject = "z.x", message = g:value "m",
+    septum = "d1",
+    key = "{a}1",
+    target = "{a}1",
+    value = g:value "v",
+    subject = "z.x",
+    message = g:value "m",
   })
 end
 
@@ -19,13 +26,17 @@ local OBSTACLES <const> = {}
 
 function OBSTACLES.full_stream(g)
   fill_stream(g)
-  for _ = 1, 3 do g:add("stream_publish", { stream = "clogged", subject = "z.x", value = g:value "m" }) end
+  for _ = 1, 3 do
+    g:add("stream_publish", { stream = "clogged", subject = "z.x", value = g:value "m" })
+  end
   return "clogged"
 end
 
 function OBSTACLES.full_septum(g)
   g:add("septum", { name = "clogged", spec = "kind=durable shards=1 entries=1" })
-  for i = 1, 4 do g:add("put", { septum = "clogged", key = "{a}" .. i, value = g:value "v" }) end
+  for i = 1, 4 do
+    g:add("put", { septum = "clogged", key = "{a}" .. i, value = g:value "v" })
+  end
   return "clogged"
 end
 
@@ -66,14 +77,18 @@ function OBSTACLES.dead_node(g)
 end
 
 local NAMES <const> = {}
-for name in pairs(OBSTACLES) do NAMES[#NAMES + 1] = name end
+for name in pairs(OBSTACLES) do
+  NAMES[#NAMES + 1] = name
+end
 table.sort(NAMES)
 
 function M.add(g, is_wide)
   g.node = g:between(1, 3)
   local name <const> = is_wide and "outbox" or g:maybe(60, table.unpack(NAMES))
   local word, remove_obstacle
-  if name then word, remove_obstacle = OBSTACLES[name](g) end
+  if name then
+    word, remove_obstacle = OBSTACLES[name](g)
+  end
   g:direct("doctor", { node = g.node, word = word })
   if remove_obstacle then remove_obstacle() end
   if name == "dead_node" then return end

@@ -18,7 +18,9 @@ local function pause(g) g:direct("sleep", { ms = g:between(20, 400) }) end
 
 local function stop(g, verb, node)
   manage(g, verb, { node = node })
-  for _, handle in ipairs(g.handles) do handle.is_closed = handle.is_closed or handle.node == node end
+  for _, handle in ipairs(g.handles) do
+    handle.is_closed = handle.is_closed or handle.node == node
+  end
 end
 
 local function start(g, node) g:direct("start", { node = node, features_added = g.is_upgraded and NEW_FEATURE }) end
@@ -64,7 +66,9 @@ end
 
 local function maintain(g)
   pause(g)
-  for node = 1, 3 do manage(g, "raft_transfer", { node = node }) end
+  for node = 1, 3 do
+    manage(g, "raft_transfer", { node = node })
+  end
   if g.has_store then manage(g, "backup", { full = g:maybe(50) }) end
 end
 
@@ -103,7 +107,8 @@ function M.start_cluster(g, options)
   g.has_store = options.is_wide or g:chance(35)
   -- Without faults, no lease may expire on a slow machine. With faults, some calls must time out.
   g.timeout_ms = g.has_faults and g:pick { 1500, 10000 } or 30000
-  local args <const> = { nodes = g.nodes, store = g.has_store, timeout = g.timeout_ms, lease = g.has_faults and 600 or 5000 }
+  local args <const> =
+    { nodes = g.nodes, store = g.has_store, timeout = g.timeout_ms, lease = g.has_faults and 600 or 5000 }
   local operations = { false }
   if not is_quiet and g:chance(20) and g.binding ~= "go" then
     args.features_below, args.hold = PREVIOUS_FEATURES_BELOW, "manual"
@@ -115,7 +120,9 @@ function M.start_cluster(g, options)
     operations[#operations + 1] = g:pick(g.has_faults and g:chance(65) and FAULTS or PLANNED)
   end
   if options.is_wide then operations = { false, maintain, drain, reshard, reshard, activate, restart } end
-  for name, value in pairs(options.cluster or {}) do args[name] = value end
+  for name, value in pairs(options.cluster or {}) do
+    args[name] = value
+  end
   g.has_store = args.store or args.store_url
   programs.add(g.program, 0, "cluster", args)
   return operations

@@ -10,8 +10,17 @@ function M.setup(g)
   g.streams, g.groups, g.producers = {}, {}, {}
   for i, name in ipairs(STREAMS) do
     local partitions <const> = g:pick { 1, 1, 2, 3 }
-    local retention <const> = g:option(i == 1 and 25 or 70, "entries=" .. 8 * partitions, "ttl=1h", "per_subject=3",
-      "keep=queue", "keep=interest", "keep=unread", "rollup=yes", "rollup=yes")
+    local retention <const> = g:option(
+      i == 1 and 25 or 70,
+      "entries=" .. 8 * partitions,
+      "ttl=1h",
+      "per_subject=3",
+      "keep=queue",
+      "keep=interest",
+      "keep=unread",
+      "rollup=yes",
+      "rollup=yes"
+    )
     local replicas <const> = g.nodes < 3 and "" or g:option(30, "replicas=2")
     g.streams[name] = { partitions = partitions, retention = retention }
     g:add("stream", {
@@ -23,7 +32,8 @@ function M.setup(g)
   g.inventory.streams = { "s1", "s2", "dead" }
 end
 
---- Returns the payload of a message. Its letters make consumers fail, requeue, be slow, outlast their timeout or extend it.
+--- Returns the payload of a message. Its letters make consumers fail, requeue, be slow, outlast their timeout or extend
+--- it.
 function M.payload(g)
   local actions <const> = g:maybe(30, "f", "ff", "fff", "p", "g", "pf") or g:maybe_racy(25, "s", "s", "s", "o")
   return g:value("m", actions, g:size())
@@ -68,11 +78,14 @@ local function publish_sequenced(g)
   local stream <const>, producer <const> = g:pick(STREAMS), "p" .. g.actor
   local after <const> = g.producers[stream .. producer] or 0
   local args <const> = {
-    stream = stream, producer = producer, after = after, upto = after + 2, values = M.payload(g) .. "," .. M.payload(g),
-    subject = g:pick(names.SUBJECTS_BY_STREAM[stream]), key = g:maybe(30, "k1"), header = g:maybe(30), timeout = g:timeout(),
+    stream = stream, producer = producer, after = after, upto = after + 2,
+    values = M.payload(g) .. "," .. M.payload(g), subject = g:pick(names.SUBJECTS_BY_STREAM[stream]),
+    key = g:maybe(30, "k1"), header = g:maybe(30), timeout = g:timeout(),
   }
   g.producers[stream .. producer] = args.upto
-  for _ = 1, g:between(1, 2) do g:add("stream_sequenced", args) end
+  for _ = 1, g:between(1, 2) do
+    g:add("stream_sequenced", args)
+  end
   if g:chance(50) then g:add("producer_info", { stream = stream, producer = producer }) end
 end
 
@@ -129,11 +142,17 @@ end
 
 local function join(g, group, is_pull)
   local args <const> = { pull = is_pull, in_flight = g:maybe(30, 4, 16), parallel = g:maybe_racy(40, 4) }
-  for name, value in pairs(group) do args[name] = value end
+  for name, value in pairs(group) do
+    args[name] = value
+  end
   local subject <const> = names.SUBJECTS_BY_STREAM[group.stream][1]
-  g:open("consume", args, not is_pull and function()
-    g:add("stream_publish", { stream = group.stream, subject = subject, value = g:value "m" })
-  end or nil)
+  g:open(
+    "consume",
+    args,
+    not is_pull
+        and function() g:add("stream_publish", { stream = group.stream, subject = subject, value = g:value "m" }) end
+      or nil
+  )
 end
 
 local function consume(g, is_pull)
@@ -162,13 +181,15 @@ local function fetch(g)
   g:use(handle, "fetch", { count = g:between(1, 5), wait = nowait and 200 or g:maybe_racy(50, 20), nowait = nowait })
   if not nowait then return end
   local stream <const> = handle.args.stream
-  if g:chance(60) then g:add("stream_publish", { stream = stream, subject = names.SUBJECTS_BY_STREAM[stream][1], value = g:value "m" }) end
+  if g:chance(60) then
+    g:add("stream_publish", { stream = stream, subject = names.SUBJECTS_BY_STREAM[stream][1], value = g:value "m" })
+  end
   if g:chance(60) then g:close(handle) end
 end
 
 M.steps = {
-  publish, publish, publish, publish, pipeline, pipeline, publish_batch, publish_sequenced, read, read, query, query, delete,
-  named_reader, consume, consume, consume, fetch, fetch,
+  publish, publish, publish, publish, pipeline, pipeline, publish_batch, publish_sequenced, read, read, query, query,
+  delete, named_reader, consume, consume, consume, fetch, fetch,
 }
 
 function M.occupy(g)
@@ -178,7 +199,10 @@ function M.occupy(g)
   end
   for _, stream in ipairs(STREAMS) do
     for _, actions in ipairs { "o", "s", "s" } do
-      g:add("stream_publish", { stream = stream, subject = names.SUBJECTS_BY_STREAM[stream][1], value = g:value("m", actions) })
+      g:add(
+        "stream_publish",
+        { stream = stream, subject = names.SUBJECTS_BY_STREAM[stream][1], value = g:value("m", actions) }
+      )
     end
   end
 end
@@ -187,7 +211,9 @@ function M.restore(g)
   for _, handle in ipairs(g:open_handles "consume") do
     if handle.args.pull then g:close(handle) end
   end
-  for _, group in ipairs(g.groups) do join(g, group) end
+  for _, group in ipairs(g.groups) do
+    join(g, group)
+  end
   -- These groups show what the streams hold, whichever feature has added it.
   for _, stream in ipairs(g.inventory.streams) do
     if not (g.streams[stream] and g.streams[stream].retention:find "keep") then

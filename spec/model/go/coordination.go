@@ -18,7 +18,9 @@ func lock(c *call) (fields, error) {
 		defer cancel()
 	}
 	lease, err := c.node.Lock(ctx, c.args["name"], options(mycorrizal.LockOptions{Permits: c.number("permits"), NoWait: c.number("wait") == 0}))
-	if err != nil {
+	if err == context.DeadlineExceeded {
+		return nil, mycorrizal.ErrTimeout
+	} else if err != nil {
 		return nil, err
 	}
 	locked(func() { c.token = lease.Token() })

@@ -6,7 +6,11 @@ local REPETITIONS <const> = 3
 local POISON_FAILURES <const> = 20
 local PERSISTENT <const> = { ENOSPC = true, ENOMEM = true, EUNAVAILABLE = true }
 local STUCK_RULES <const> = {
-  ["error-settle"] = true, ["error-advance"] = true, ["group-stuck"] = true, ["job-stuck"] = true, ["lock-stuck"] = true,
+  ["error-settle"] = true,
+  ["error-advance"] = true,
+  ["group-stuck"] = true,
+  ["job-stuck"] = true,
+  ["lock-stuck"] = true,
 }
 
 -- Each function adds the conditions that hold when doctor is called, as { rule, word of the finding, description }.
@@ -19,17 +23,28 @@ function CONDITIONS.errors(model, doctor, found)
     if call.finish < doctor.start then streaks[name] = PERSISTENT[call.status] and (streaks[name] or 0) + 1 or 0 end
   end
   for name, length in pairs(streaks) do
-    if length >= REPETITIONS and model:is_calm(doctor.start) then found[#found + 1] = { "errors", name, "writes keep failing" } end
+    if length >= REPETITIONS and model:is_calm(doctor.start) then
+      found[#found + 1] = { "errors", name, "writes keep failing" }
+    end
   end
 end
 
 function CONDITIONS.backlogs(model, doctor, found)
   for _, origin in ipairs(model.origins) do
-    local is_blocked <const> = origin.is_certain and origin.start < doctor.start and model:find("stream_publish", function(call)
-      return call.status == "ENOSPC" and call.args.stream == origin.stream and call.finish < origin.start
-    end)
-    if is_blocked and origin.via == "outbox" then found[#found + 1] = { "outbox", origin.stream, "an outbox cannot deliver" } end
-    if is_blocked and origin.via == "delay" then found[#found + 1] = { "delayed", "delayed", "a delayed message is rejected" } end
+    local is_blocked <const> = origin.is_certain
+      and origin.start < doctor.start
+      and model:find(
+        "stream_publish",
+        function(call)
+          return call.status == "ENOSPC" and call.args.stream == origin.stream and call.finish < origin.start
+        end
+      )
+    if is_blocked and origin.via == "outbox" then
+      found[#found + 1] = { "outbox", origin.stream, "an outbox cannot deliver" }
+    end
+    if is_blocked and origin.via == "delay" then
+      found[#found + 1] = { "delayed", "delayed", "a delayed message is rejected" }
+    end
   end
 end
 
@@ -46,14 +61,23 @@ end
 function CONDITIONS.dead_jobs(model, doctor, found)
   for _, job in ipairs(model.jobs) do
     local last <const> = job.attempts[#job.attempts]
-    if last and last.outcome == "dead" and not job.args.id and model:is_still(doctor.start) and model:settled(last.finish) < doctor.start then
+    if
+      last
+      and last.outcome == "dead"
+      and not job.args.id
+      and model:is_calm(doctor.start)
+      and not last.is_uncertain
+      and model:settled(last.finish) < math.min(doctor.start, model:node_stopping(last.worker))
+    then
       found[#found + 1] = { "dead-jobs", job.queue, "a job is dead" }
     end
   end
 end
 
 function CONDITIONS.nodes(_, doctor, found)
-  if doctor.broken and doctor.broken.node then found[#found + 1] = { "node", "n" .. doctor.broken.node, "a node is unreachable" } end
+  if doctor.broken and doctor.broken.node then
+    found[#found + 1] = { "node", "n" .. doctor.broken.node, "a node is unreachable" }
+  end
 end
 
 -- Work that the other rules found stuck needs any finding at all.
@@ -65,18 +89,28 @@ end
 
 local function names(report, word)
   for _, finding in ipairs(report) do
-    if finding.level ~= "note" and ("%s %s"):format(finding.node, finding.finding):find(word, 1, true) then return true end
+    if finding.level ~= "note" and ("%s %s"):format(finding.node, finding.finding):find(word, 1, true) then
+      return true
+    end
   end
 end
 
 return function(model)
   for doctor in model:calls "doctor" do
     local report <const>, found <const> = doctor.status == "OK" and documents(doctor.result), {}
-    for _, find in pairs(report and CONDITIONS or {}) do find(model, doctor, found) end
+    for _, find in pairs(report and CONDITIONS or {}) do
+      find(model, doctor, found)
+    end
     if doctor.status == "OK" and not report then model.report("doctor-fails", doctor, "doctor printed no report") end
     for _, condition in ipairs(found) do
       if not names(report, condition[2]) then
-        model.report("doctor-misses-" .. condition[1], doctor, "%s, but no finding names '%s'", condition[3], condition[2])
+        model.report(
+          "doctor-misses-" .. condition[1],
+          doctor,
+          "%s, but no finding names '%s'",
+          condition[3],
+          condition[2]
+        )
       end
     end
   end

@@ -21,22 +21,32 @@ local function format_elements(elements, is_sorted)
 end
 
 function M.describe(entry)
-  entry.description = entry.description or ("%s (version %s, floor %d, expiry %s to %s, written %s)"):format(
-    entry.value or entry.elements and format_elements(entry.elements) or "missing", entry.version, entry.floor,
-    entry.earliest, entry.latest, entry.written)
+  entry.description = entry.description
+    or ("%s (version %s, floor %d, expiry %s to %s, written %s)"):format(
+      entry.value or entry.elements and format_elements(entry.elements) or "missing",
+      entry.version,
+      entry.floor,
+      entry.earliest,
+      entry.latest,
+      entry.written
+    )
   return entry.description
 end
 
 local function copy(entry)
   local result <const> = {}
-  for name, value in pairs(entry) do result[name] = value end
+  for name, value in pairs(entry) do
+    result[name] = value
+  end
   result.description = nil
   return result
 end
 
 function M.without_value(entry) return { floor = entry.floor, written = entry.written } end
 
-local function deleted(change, entry) return { floor = entry.floor, written = change.septum.has_loads and change.call.start } end
+local function deleted(change, entry)
+  return { floor = entry.floor, written = change.septum.has_loads and change.call.start }
+end
 
 local function written(change, entry, contents, keeps_ttl)
   local result <const>, septum <const>, call <const> = deleted(change, entry), change.septum, change.call
@@ -71,7 +81,9 @@ function VERBS.put(change, entry) return {}, written(change, entry, change.value
 
 function VERBS.swap(change, entry) return { value = entry.value or "" }, written(change, entry, change.value) end
 
-function VERBS.update(change, entry) return { value = entry.value or "" }, written(change, entry, change.value, true) end
+function VERBS.update(change, entry)
+  return { value = entry.value or "" }, written(change, entry, change.value, true)
+end
 
 function VERBS.process(change, entry)
   return { value = entry.value or "" }, written(change, entry, (entry.value or "") .. change.value, true)
@@ -92,7 +104,9 @@ function VERBS.del(change, entry) return M.exists(entry) and {} or NOT_FOUND, de
 
 VERBS.invalidate = VERBS.del
 
-function VERBS.take(change, entry) return entry.value and { value = entry.value } or NOT_FOUND, deleted(change, entry) end
+function VERBS.take(change, entry)
+  return entry.value and { value = entry.value } or NOT_FOUND, deleted(change, entry)
+end
 
 function VERBS.touch(change, entry)
   if not entry.value then return NOT_FOUND end
@@ -105,8 +119,8 @@ VERBS.expire = VERBS.touch
 function VERBS.store_loaded(change, entry)
   if M.exists(entry) or (entry.written or 0) > change.loaded_at then return { status = "impossible" } end
   local result <const> = written(change, entry, change.value)
-  result.earliest, result.latest, result.written = math.min(result.earliest, change.call.start_ms + change.septum.ttl_ms), NEVER,
-    entry.written
+  result.earliest, result.latest, result.written =
+    math.min(result.earliest, change.call.start_ms + change.septum.ttl_ms), NEVER, entry.written
   return {}, result
 end
 
@@ -157,8 +171,12 @@ end
 function VERBS.elements(change, entry)
   local selected <const>, from <const> = {}, tonumber(change.from or 0)
   for index, element in ipairs(entry.elements or {}) do
-    if (not change.field or element[1] == change.field) and index > from and index <= from + (tonumber(change.max) or NEVER)
-      and (not change.low or element[3] >= change.low and element[3] <= change.high) then
+    if
+      (not change.field or element[1] == change.field)
+      and index > from
+      and index <= from + (tonumber(change.max) or NEVER)
+      and (not change.low or element[3] >= change.low and element[3] <= change.high)
+    then
       selected[#selected + 1] = element
     end
   end
@@ -168,7 +186,9 @@ end
 local function failed_condition(change, entry)
   local exists <const> = M.exists(entry)
   if change.if_absent and exists then return { status = "ECONFLICT" } end
-  if (change.if_present or change.if_version) and not exists then return { status = "ECONFLICT", may_be_missing = true } end
+  if (change.if_present or change.if_version) and not exists then
+    return { status = "ECONFLICT", may_be_missing = true }
+  end
   if not change.if_version then return nil end
   local differs <const> = entry.version ~= tonumber(change.if_version)
   if entry.version and differs or not entry.version and change.seen and change.seen.status == "ECONFLICT" then
@@ -187,11 +207,16 @@ local function fits_result(change, expected, entry)
   local seen <const>, is_unordered <const> = change.seen, change.type == "hash" or change.type == "set"
   if expected.value and expected.value ~= (seen.value or "") then return false end
   if expected.count and seen.count and expected.count ~= seen.count then return false end
-  if expected.items and seen.items
-    and format_elements(expected.items, is_unordered) ~= format_elements(seen.items, is_unordered) then
+  if
+    expected.items
+    and seen.items
+    and format_elements(expected.items, is_unordered) ~= format_elements(seen.items, is_unordered)
+  then
     return false
   end
-  if not (expected.shows_ttl and seen.ttl) or change.septum.idle_ms < NEVER or change.septum.has_loads then return true end
+  if not (expected.shows_ttl and seen.ttl) or change.septum.idle_ms < NEVER or change.septum.has_loads then
+    return true
+  end
   return seen.ttl == 0 and entry.latest == NEVER or seen.ttl > 0 and entry.earliest < NEVER
 end
 
@@ -201,7 +226,9 @@ function M.step(change, entry)
   local seen <const>, status <const> = change.seen, expected.status or "OK"
   if not seen then return status ~= "impossible" and (result or entry) or nil end
   local is_missing <const> = seen.status == "ENOTFOUND" and expected.may_be_missing
-  if seen.status ~= status and not is_missing and not (seen.status == "DONE" and status ~= "ECONFLICT") then return nil end
+  if seen.status ~= status and not is_missing and not (seen.status == "DONE" and status ~= "ECONFLICT") then
+    return nil
+  end
   if seen.status ~= "OK" then return result or entry end
   if not fits_result(change, expected, entry) then return nil end
   local version <const> = seen.version ~= 0 and seen.version

@@ -9,7 +9,8 @@ local M <const> = {}
 
 -- Later judges use what earlier ones have added to the model.
 local JUDGES <const> = {
-  "errors", "keys", "watches", "origins", "streams", "groups", "pubsub", "jobs", "locks", "services", "doctor",
+  "errors", "keys", "watches", "origins", "streams", "groups", "pubsub", "job_history", "jobs", "locks", "services",
+  "doctor",
 }
 
 --- Returns the violations, each with its `rule`, the `id` of a line, and a `text`.
@@ -21,7 +22,9 @@ function M.judge(history, known_failures)
     violations[#violations + 1] = { rule = rule, id = call.id, text = format:format(...) }
   end
   model.violations = violations
-  for _, name in ipairs(JUDGES) do require("spec.model.judge." .. name)(model) end
+  for _, name in ipairs(JUDGES) do
+    require("spec.model.judge." .. name)(model)
+  end
   return violations, model
 end
 

@@ -36,13 +36,19 @@ local function explore(search, done, state)
     if not operation.is_optional and (not urgent or operation.finish < urgent.finish) then urgent = operation end
   end
   if not urgent or search.steps > STEPS_MAX then return true end
-  if not search.stuck or urgent.finish > search.stuck.finish then search.stuck, search.stuck_state = urgent, state end
+  if not search.stuck or urgent.finish > search.stuck.finish then
+    search.stuck, search.stuck_state = urgent, state
+  end
   local moves <const> = {}
   for _, operation in ipairs(pending) do
     local next_done <const> = operation.start < urgent.finish and mark(search, done, operation)
     for _, next_state in ipairs(next_done and operation.step(state) or {}) do
       -- A read that fits now loses nothing by running now.
-      if operation.is_read and search.signature(next_state) == signature and not skips_optional(search, done, operation) then
+      if
+        operation.is_read
+        and search.signature(next_state) == signature
+        and not skips_optional(search, done, operation)
+      then
         return explore(search, next_done, next_state)
       end
       table.insert(moves, operation.is_optional and #moves + 1 or 1, { next_done, next_state })
@@ -58,7 +64,9 @@ end
 --- search reached but could not place, and a state in which it tried.
 function M.check(operations, state, signature)
   local search <const> = { operations = operations, signature = signature, positions = {}, visited = {}, steps = 0 }
-  for index, operation in ipairs(operations) do search.positions[operation] = index end
+  for index, operation in ipairs(operations) do
+    search.positions[operation] = index
+  end
   if not explore(search, ("0"):rep(#operations), state) then return "violated", search.stuck, search.stuck_state end
   return search.steps > STEPS_MAX and "inconclusive" or "linearizable"
 end

@@ -1,15 +1,19 @@
 -- Adds `model.origins`: every message that a call may have sent, also by its value, which is unique.
 --
--- An origin has its `call`, `value`, `subject`, `header`, `id`, partition `key`, the `stream` that stores it, and `via`,
--- which is "stream", "publish", "request", "outbox", "delay" or "cron". If it `is_certain`, it was or will be sent. It
--- cannot be sent before `due_ms`, and has been stored or published at the instant `done`.
+-- An origin has its `call`, `value`, `subject`, `header`, `id`, partition `key`, the `stream` that stores it, and
+-- `via`, which is "stream", "publish", "request", "outbox", "delay" or "cron". If it `is_certain`, it was or will be
+-- sent. It cannot be sent before `due_ms`, and has been stored or published at the instant `done`.
 
 local programs <const> = require "spec.model.program"
 
+local SENDING_VERBS <const> =
+  "stream_publish stream_batch stream_sequenced publish publish_later cron_message request gather transact"
+
 local function stream_for(model, subject)
-  local creation <const> = model:find("stream", function(call)
-    return call.args.subjects and model.matches(call.args.subjects, subject)
-  end)
+  local creation <const> = model:find(
+    "stream",
+    function(call) return call.args.subjects and model.matches(call.args.subjects, subject) end
+  )
   return creation and creation.args.name
 end
 
@@ -39,10 +43,13 @@ local function add_call(model, call)
     local delay <const> = tonumber(args.message_delay)
     if not args.subject then return end
     add(model, call, {
-      via = delay and "delay" or "outbox", value = args.message, key = args.message_key, id = args.message_id, delay = delay,
+      via = delay and "delay" or "outbox", value = args.message, key = args.message_key, id = args.message_id,
+      delay = delay,
     })
   else
-    local via <const> = ({ stream_publish = "stream", publish_later = "delay", cron_message = "cron", gather = "request" })[verb]
+    local via <const> = ({
+      stream_publish = "stream", publish_later = "delay", cron_message = "cron", gather = "request",
+    })[verb]
     add(model, call, {
       via = via or verb, value = args.value, key = args.key, id = verb ~= "publish_later" and args.id or nil,
       delay = tonumber(args.delay or args.at), ttl = tonumber(args.ttl),
@@ -55,10 +62,17 @@ local function check_cancellation(model, cancel)
     if origin.call.verb == "publish_later" and origin.call.args.id == cancel.args.id then
       if model.is_possible(cancel) then origin.is_certain = false end
       origin.is_cancelled = origin.is_cancelled or cancel.status == "OK"
-      if cancel.status == "ENOTFOUND" and origin.is_certain and origin.done > cancel.finish and origin.call.finish < cancel.start
-        and cancel.finish_ms < origin.due_ms - model.SLACK_MS and not model:find("cancel_later", function(other)
-          return other.args.id == cancel.args.id and model.is_possible(other)
-        end) then
+      if
+        cancel.status == "ENOTFOUND"
+        and origin.is_certain
+        and origin.done > cancel.finish
+        and origin.call.finish < cancel.start
+        and cancel.finish_ms < origin.due_ms - model.SLACK_MS
+        and not model:find(
+          "cancel_later",
+          function(other) return other.args.id == cancel.args.id and model.is_possible(other) end
+        )
+      then
         model.report("delayed-message", cancel, "the pending message of line %d was not found", origin.call.id)
       end
     end
@@ -67,10 +81,14 @@ end
 
 return function(model)
   model.origins = {}
-  for call in model:calls "stream_publish stream_batch stream_sequenced publish publish_later cron_message request gather transact" do
+  for call in
+    model:calls(SENDING_VERBS)
+  do
     add_call(model, call)
   end
-  for cancel in model:calls "cancel_later" do check_cancellation(model, cancel) end
+  for cancel in model:calls "cancel_later" do
+    check_cancellation(model, cancel)
+  end
   -- A message may be discarded as the duplicate of an earlier one with its ID.
   for _, origin in ipairs(model.origins) do
     for _, other in ipairs(origin.id and model.origins or {}) do

@@ -6,12 +6,24 @@ local documents <const> = require("spec.model.history").document
 local function check_instances(model, call, instances, instant)
   local listed <const> = {}
   for _, instance in ipairs(instances) do
-    local is_advertised <const> = model:find("advertise", function(service)
-      return service.args.address == instance.address and service.args.name == call.args.name and service.start < instant
-        and "n" .. service.node == instance.node and service.args.tag == (call.args.tag or service.args.tag)
-    end)
+    local is_advertised <const> = model:find(
+      "advertise",
+      function(service)
+        return service.args.address == instance.address
+          and service.args.name == call.args.name
+          and service.start < instant
+          and "n" .. service.node == instance.node
+          and service.args.tag == (call.args.tag or service.args.tag)
+      end
+    )
     if not is_advertised or listed[instance.address] then
-      model.report("service", call, "%s on %s is repeated, or was not advertised like that", instance.address, instance.node)
+      model.report(
+        "service",
+        call,
+        "%s on %s is repeated, or was not advertised like that",
+        instance.address,
+        instance.node
+      )
     end
     listed[instance.address] = true
   end
@@ -22,6 +34,8 @@ return function(model)
     if call.status == "OK" then check_instances(model, call, documents(call.result), call.finish) end
   end
   for watch in model:calls "watch_services" do
-    for _, event in ipairs(watch.events) do check_instances(model, watch, documents(event), event.index) end
+    for _, event in ipairs(watch.events) do
+      check_instances(model, watch, documents(event), event.index)
+    end
   end
 end

@@ -24,7 +24,9 @@ function Model:calls(verbs)
     repeat
       index = index + 1
       local call <const> = self.history.calls[index]
-      if not call or (" " .. verbs .. " "):find(" " .. call.verb .. " ", 1, true) and call.status ~= "SKIPPED" then return call end
+      if not call or (" " .. verbs .. " "):find(" " .. call.verb .. " ", 1, true) and call.status ~= "SKIPPED" then
+        return call
+      end
     until false
   end
 end
@@ -50,7 +52,8 @@ function Model:is_calm(instant) return instant < self.first_fault end
 --- Returns whether no operator acted either.
 function Model:is_still(instant) return instant < self.first_fault and instant < self.first_operation end
 
---- Returns the first call after an instant that found the whole cluster at rest, with a clock past `ms` if that is given.
+--- Returns the first call after an instant that found the whole cluster at rest, with a clock past `ms` if that is
+--- given.
 function Model:rest_after(instant, ms)
   for _, rest in ipairs(self.rests) do
     if rest.start > instant and (not ms or rest.finish_ms > ms) then return rest end
@@ -69,21 +72,32 @@ function Model:stop_of(call) return call.node and self.stops[call.node .. "/" ..
 function Model:node_stopping(call) return (self:stop_of(call) or { start = NEVER }).start end
 
 --- Returns the instant until which a handle is certainly open.
-function Model:closing(handle) return math.min(self:node_stopping(handle), (self.closes[handle.id] or { start = NEVER }).start) end
+function Model:closing(handle)
+  return math.min(self:node_stopping(handle), (self.closes[handle.id] or { start = NEVER }).start)
+end
 
 --- Returns the instant from which a handle is certainly closed.
 function Model:closed(handle)
-  return math.min((self:stop_of(handle) or { finish = NEVER }).finish, (self.closes[handle.id] or { finish = NEVER }).finish)
+  return math.min(
+    (self:stop_of(handle) or { finish = NEVER }).finish,
+    (self.closes[handle.id] or { finish = NEVER }).finish
+  )
 end
 
 function Model:is_open_during(handle, from, to)
   return handle.status == "OK" and handle.finish < from and to < self:closing(handle)
 end
 
---- Returns whether a call certainly takes effect before another: it returned first, or one thread started both in order.
+--- Returns whether a call certainly takes effect before another: it returned first, or one thread started both in
+--- order.
 function Model.precedes(first, second)
-  return first.finish < second.start or first.actor == second.actor and first.start < second.start and first.node == second.node
-    and first.run == second.run and not first.args.inside and not second.args.inside
+  return first.finish < second.start
+    or first.actor == second.actor
+      and first.start < second.start
+      and first.node == second.node
+      and first.run == second.run
+      and not first.args.inside
+      and not second.args.inside
 end
 
 function Model.matches(pattern, subject)
@@ -105,7 +119,8 @@ local function follow_cluster(model, call, broken)
     broken["node" .. call.node] = call
     model.stops[call.node .. "/" .. call.run] = model:stop_of(call) or call
   elseif verb == "start" then
-    broken["node" .. call.node], model.starts[call.node .. "/" .. call.run + 1] = call.status ~= "OK" and call or nil, call
+    broken["node" .. call.node], model.starts[call.node .. "/" .. call.run + 1] =
+      call.status ~= "OK" and call or nil, call
   elseif verb == "cut" or verb == "heal" then
     broken["link" .. call.node .. "/" .. (args.peer or "")] = verb == "cut" and call or nil
   elseif verb == "store" then
@@ -113,7 +128,9 @@ local function follow_cluster(model, call, broken)
   elseif verb == "settle" or verb == "advance" then
     is_fault, call.is_whole = next(broken) ~= nil, next(broken) == nil
     if call.status == "OK" and call.is_whole then table.insert(model.rests, call) end
-    if call.status == "OK" and call.is_whole and tonumber(args.ms or 0) >= LONG_ADVANCE_MS then model.final_advance = call end
+    if call.status == "OK" and call.is_whole and tonumber(args.ms or 0) >= LONG_ADVANCE_MS then
+      model.final_advance = call
+    end
   elseif verb == "doctor" then
     call.broken = select(2, next(broken))
   end
@@ -123,8 +140,13 @@ end
 
 function M.new(history)
   local model <const> = setmetatable({
-    history = history, first_fault = history.first_stall or NEVER, first_operation = NEVER, rests = {}, stops = {},
-    starts = {}, closes = {},
+    history = history,
+    first_fault = history.first_stall or NEVER,
+    first_operation = NEVER,
+    rests = {},
+    stops = {},
+    starts = {},
+    closes = {},
   }, Model)
   local broken <const> = {}
   for _, call in ipairs(history.calls) do

@@ -6,7 +6,9 @@ local DELETES <const> = { del = true, take = true }
 
 local function is_committed(change) return change.result and change.result.status == "OK" end
 
-local function version_of(change) return is_committed(change) and change.result.version ~= 0 and change.result.version end
+local function version_of(change)
+  return is_committed(change) and change.result.version ~= 0 and change.result.version
+end
 
 local function changes_of(model, handle)
   local prefix <const>, by_key <const> = handle.args.prefix or "", {}
@@ -23,7 +25,11 @@ end
 local function is_explained(event, changes)
   local function is_written(part)
     for _, change in ipairs(changes) do
-      if (change.value or ""):match "^%w+" == part and change.call.start < event.index and (not change.result or is_committed(change)) then
+      if
+        (change.value or ""):match "^%w+" == part
+        and change.call.start < event.index
+        and (not change.result or is_committed(change))
+      then
         return true
       end
     end
@@ -32,8 +38,13 @@ local function is_explained(event, changes)
     if not is_written(part) then return false end
   end
   for _, change in ipairs(changes) do
-    if STORES_VALUE[change.verb] and version_of(change) == event.version and event.value and event.value ~= ""
-      and event.value ~= change.value then
+    if
+      STORES_VALUE[change.verb]
+      and version_of(change) == event.version
+      and event.value
+      and event.value ~= ""
+      and event.value ~= change.value
+    then
       return false
     end
   end
@@ -45,12 +56,29 @@ local function check_watch_events(model, watch, by_key)
   local may_lose_writes <const> = model.septa[watch.args.septum].is_cache and not model:is_calm(model:closed(watch) - 1)
   for _, event in ipairs(watch.events) do
     if event.key and not (by_key[event.key] and is_explained(event, by_key[event.key])) then
-      model.report("watch-invents", watch, "no write explains the event %s of %s at version %d", event.kind, event.key, event.version)
+      model.report(
+        "watch-invents",
+        watch,
+        "no write explains the event %s of %s at version %d",
+        event.kind,
+        event.key,
+        event.version
+      )
     elseif event.key then
       -- The expiry of a key, or the last edit of a collection, shares its version with the next event.
       local last <const> = last_versions[event.key] or { version = 0 }
-      if (event.version < last.version or event.version == last.version and event.kind == last.kind) and not may_lose_writes then
-        model.report("watch-order", watch, "the version %d of %s follows the version %d", event.version, event.key, last.version)
+      if
+        (event.version < last.version or event.version == last.version and event.kind == last.kind)
+        and not may_lose_writes
+      then
+        model.report(
+          "watch-order",
+          watch,
+          "the version %d of %s follows the version %d",
+          event.version,
+          event.key,
+          last.version
+        )
       end
       last_versions[event.key], delivered[event.key .. event.version] = event, true
       if event.kind == "del" then deletions[event.key] = (deletions[event.key] or 0) + 1 end
@@ -68,7 +96,9 @@ local function watch_start(model, watch)
       start = math.min(event.index, previous and model:closed(previous) or event.index)
     elseif not event.key and event.index < model:closing(watch) then
       -- A resumed watch can find that its token is too old, since a new replica has no earlier changes.
-      if event.kind == "end" or model:is_calm(event.index) and (not watch.args.resume or model:is_still(event.index)) then
+      if
+        event.kind == "end" or model:is_calm(event.index) and (not watch.args.resume or model:is_still(event.index))
+      then
         model.report("watch-gap", watch, "the watch reported %s (%s)", event.kind, event.code)
       end
       return nil
@@ -85,28 +115,43 @@ local function check_watch(model, watch)
     for _, change in ipairs(changes) do
       local call <const>, version <const> = change.call, MODIFIES[change.verb] and version_of(change)
       local is_due <const> = model:settled(math.max(call.finish, watch.finish)) < model:closing(watch)
-      if call.start > start and version and not seen.delivered[key .. version]
-        and (is_due or seen.last[key] and seen.last[key].version > version) then
+      if
+        call.start > start
+        and version
+        and not seen.delivered[key .. version]
+        and (is_due or seen.last[key] and seen.last[key].version > version)
+      then
         model.report("watch-misses", watch, "the write of %s in line %d was not delivered", key, call.id)
       end
-      if call.start > start and is_due and DELETES[change.verb] and is_committed(change) then deletions = deletions + 1 end
+      if call.start > start and is_due and DELETES[change.verb] and is_committed(change) then
+        deletions = deletions + 1
+      end
     end
-    if deletions > (seen.deletions[key] or 0) then model.report("watch-misses", watch, "a deletion of %s was not delivered", key) end
+    if deletions > (seen.deletions[key] or 0) then
+      model.report("watch-misses", watch, "a deletion of %s was not delivered", key)
+    end
   end
 end
 
 -- The generator waits until a writer has received the last write of each shard, so the earlier ones have arrived too.
 local function check_backlog(model, first, by_key, newest)
-  local registered <const> = model:find("writer", function(writer)
-    return writer.status == "OK" and model:settled(writer.finish) < model:closing(writer)
-  end)
-  if not registered or model.septa[first.args.septum].is_cache and not model:is_calm(#model.history.times) then return end
+  local registered <const> = model:find(
+    "writer",
+    function(writer) return writer.status == "OK" and model:settled(writer.finish) < model:closing(writer) end
+  )
+  if not registered or model.septa[first.args.septum].is_cache and not model:is_calm(#model.history.times) then
+    return
+  end
   for key, changes in pairs(by_key) do
     local sentinel <const> = (by_key[key:match "^%b{}" .. "last"] or {})[1]
     for _, change in ipairs(sentinel and newest[sentinel.key] and changes or {}) do
       local version <const> = MODIFIES[change.verb] and version_of(change)
-      if version and change.call.start > model:settled(registered.finish) and change.call.finish < sentinel.call.start
-        and (newest[key] or 0) < version then
+      if
+        version
+        and change.call.start > model:settled(registered.finish)
+        and change.call.finish < sentinel.call.start
+        and (newest[key] or 0) < version
+      then
         model.report("write-behind-misses", change.call, "no writer received this or a later change of %s", key)
       end
     end
@@ -131,6 +176,8 @@ local function check_writers(model)
 end
 
 return function(model)
-  for watch in model:calls "watch" do check_watch(model, watch) end
+  for watch in model:calls "watch" do
+    check_watch(model, watch)
+  end
   check_writers(model)
 end

@@ -26,9 +26,9 @@ local function node_options(args, index)
   return {
     thread = true, client = is_client, expect = not is_client and servers or nil, timeout = args.timeout,
     lease = convert.duration(args.lease), memory = convert.number(args.memory), feature_hold = args.hold,
-    data = args.data and not is_client and args.data .. "/n" .. index or nil, store = args.store_url or convert.flag(args.store),
-    config = args.config and read_file(args.config), disk_reserve = convert.number(args.disk_reserve), name = "n" .. index,
-    log_level = os.getenv "MODEL_LOG" or "warn",
+    data = args.data and not is_client and args.data .. "/n" .. index or nil,
+    store = args.store_url or convert.flag(args.store), config = args.config and read_file(args.config),
+    disk_reserve = convert.number(args.disk_reserve), name = "n" .. index, log_level = os.getenv "MODEL_LOG" or "warn",
   }
 end
 
@@ -41,12 +41,18 @@ end
 
 function M.cluster(args, driver)
   local options <const> = {}
-  for index = 1, tonumber(args.nodes) do options[index] = node_options(args, index) end
+  for index = 1, tonumber(args.nodes) do
+    options[index] = node_options(args, index)
+  end
   choose_features(args)
   driver.cluster, driver.keeps_data = require("mycorrizal.testing.cluster").new({ clusters = {} }, options), args.data
   driver.now_ms = function() return core.test_time_ms(driver.cluster.handle) end
-  for index = 1, #options do assert(driver.cluster:start(index)) end
-  for index, node in ipairs(driver.cluster.nodes) do assert(adopt(driver, index, node)) end
+  for index = 1, #options do
+    assert(driver.cluster:start(index))
+  end
+  for index, node in ipairs(driver.cluster.nodes) do
+    assert(adopt(driver, index, node))
+  end
   return {}
 end
 
@@ -80,7 +86,9 @@ function M.sleep(args)
   return {}
 end
 
-function M.await(args, driver) return driver:wait_until(function() return driver.counts[args.word] end) end
+function M.await(args, driver)
+  return driver:wait_until(function() return driver.counts[args.word] end)
+end
 
 function M.doctor(args, driver)
   driver.is_blocking = true
@@ -98,7 +106,9 @@ function M.close(_, driver, call)
   return {}
 end
 
-function M.drain(args, _, call) return result(nil, call.nodosum:drain(args.member, { undo = convert.flag(args.undo) })) end
+function M.drain(args, _, call)
+  return result(nil, call.nodosum:drain(args.member, { undo = convert.flag(args.undo) }))
+end
 
 function M.activate(_, _, call) return result(nil, call.nodosum:activate_features()) end
 
@@ -111,7 +121,8 @@ function M.reshard(args, _, call) return result(nil, call.mycel:reshard(args.nam
 function M.reshard_cancel(args, _, call) return result(nil, call.mycel:cancel_reshard(args.name)) end
 
 function M.backup(args, _, call)
-  local summary <const>, message <const>, code <const> = call.mycel:backup_now { full = convert.flag(args.full), timeout = "30s" }
+  local summary <const>, message <const>, code <const> =
+    call.mycel:backup_now { full = convert.flag(args.full), timeout = "30s" }
   return summary and {}, message, code
 end
 
@@ -119,12 +130,17 @@ end
 function M.overview(args, _, call)
   local options <const>, items <const> = { linearizable = true, timeout = args.timeout }, {}
   for _, list in ipairs {
-    { call.nodosum, "members", options }, { call.nodosum, "leaders", options }, { call.nodosum, "locks" },
-    { call.mycel, "septa" }, { call.cytoplasm, "streams" },
+    { call.nodosum, "members", options },
+    { call.nodosum, "leaders", options },
+    { call.nodosum, "locks" },
+    { call.mycel, "septa" },
+    { call.cytoplasm, "streams" },
   } do
     local entries <const>, message <const>, code <const> = list[1][list[2]](list[1], list[3])
     if not entries then return nil, message, code end
-    for _, entry in ipairs(entries) do items[#items + 1] = { list[2], type(entry) == "table" and entry.name or entry } end
+    for _, entry in ipairs(entries) do
+      items[#items + 1] = { list[2], type(entry) == "table" and entry.name or entry }
+    end
   end
   return { items = items }
 end

@@ -6,7 +6,9 @@ local M <const> = {}
 
 local function options_of(args) return { timeout = args.timeout, fence = args.fence or nil } end
 
-local function collection(args, driver, call) return driver:api(args.type, call.septum[args.type](call.septum, args.key)) end
+local function collection(args, driver, call)
+  return driver:api(args.type, call.septum[args.type](call.septum, args.key))
+end
 
 local function done(value, message, code)
   if value == nil and type(message) == "string" then return nil, message, code end
@@ -26,7 +28,9 @@ local function scored_element(member, score) return { member, "", score } end
 local function many(shape, values, second, code)
   if not values then return nil, second, code end
   local items <const> = {}
-  for key, value in pairs(values) do items[#items + 1] = shape(value, type(second) == "table" and second[key], key) end
+  for key, value in pairs(values) do
+    items[#items + 1] = shape(value, type(second) == "table" and second[key], key)
+  end
   return { items = items }
 end
 
@@ -73,7 +77,9 @@ function EDITS.sorted.remove(sorted, args, options)
 end
 
 function M.edit(args, driver, call)
-  if args.edit ~= "replace" then return EDITS[args.type][args.edit](collection(args, driver, call), args, options_of(args)) end
+  if args.edit ~= "replace" then
+    return EDITS[args.type][args.edit](collection(args, driver, call), args, options_of(args))
+  end
   local contents <const> = args.type == "hash" and { [args.field] = args.value } or { args.field or args.value }
   return done(call.septum:put_collection(args.key, args.type, contents, options_of(args)))
 end
@@ -102,8 +108,12 @@ function READS.set(set, args, options)
 end
 
 function READS.sorted(sorted, args, options)
-  if args.low then return many(scored_element, sorted:between(tonumber(args.low), tonumber(args.high), nil, options)) end
-  if args.field then return one(function(score) return { args.field, "", score } end, sorted:score(args.field, options)) end
+  if args.low then
+    return many(scored_element, sorted:between(tonumber(args.low), tonumber(args.high), nil, options))
+  end
+  if args.field then
+    return one(function(score) return { args.field, "", score } end, sorted:score(args.field, options))
+  end
   if args.form % 2 == 0 then return many(scored_element, sorted:all(options)) end
   return many(scored_element, sorted:range(1, -1, options))
 end

@@ -23,7 +23,9 @@ function M.items(items)
   local rows <const> = {}
   for i, item in ipairs(items) do
     local fields <const> = {}
-    for j = 1, item.n or #item do fields[j] = item[j] == nil and "" or M.text(item[j]) end
+    for j = 1, item.n or #item do
+      fields[j] = item[j] == nil and "" or M.text(item[j])
+    end
     rows[i] = table.concat(fields, ":")
   end
   return table.concat(rows, ",")

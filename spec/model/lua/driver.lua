@@ -13,7 +13,9 @@ file:close()
 
 local verbs <const> = {}
 for i = 2, #arg do
-  for name, verb in pairs(dofile(arg[i])) do verbs[name] = verb end
+  for name, verb in pairs(dofile(arg[i])) do
+    verbs[name] = verb
+  end
 end
 
 io.stdout:setvbuf "line"

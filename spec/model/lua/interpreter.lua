@@ -1,5 +1,6 @@
 -- Runs the lines of a program in tasks. A verb is `function(args, driver, call)`, and returns the fields of its result,
--- or nil, a message and a code. `args` also has the fields `fence`, `if_version` and `version_min` as the API takes them.
+-- or nil, a message and a code. `args` also has the fields `fence`, `if_version` and `version_min` as the API takes
+-- them.
 
 local convert <const> = require "spec.model.lua.convert"
 local task <const> = require "mycorrizal.task"
@@ -18,13 +19,28 @@ Driver.__index = Driver
 --- Creates a driver. `write` receives each line of the history.
 function M.new(extra_verbs, write)
   local driver <const> = setmetatable({
-    verbs = {}, write = write, nodes = {}, runs = {}, stores = setmetatable({}, { __mode = "k" }), handles = {}, results = {},
-    tokens = {}, counts = {}, used = {}, actors = {}, deferred = {}, running = 0,
+    verbs = {},
+    write = write,
+    nodes = {},
+    runs = {},
+    stores = setmetatable({}, { __mode = "k" }),
+    handles = {},
+    results = {},
+    tokens = {},
+    counts = {},
+    used = {},
+    actors = {},
+    deferred = {},
+    running = 0,
   }, Driver)
   for _, name in ipairs(VERB_FILES) do
-    for verb, run in pairs(require("spec.model.lua." .. name)) do driver.verbs[verb] = run end
+    for verb, run in pairs(require("spec.model.lua." .. name)) do
+      driver.verbs[verb] = run
+    end
   end
-  for verb, run in pairs(extra_verbs or {}) do driver.verbs[verb] = run end
+  for verb, run in pairs(extra_verbs or {}) do
+    driver.verbs[verb] = run
+  end
   return driver
 end
 
@@ -45,17 +61,19 @@ end
 
 --- Returns a proxy of an object that records which methods and options are used. `class` is its name in the reference.
 function Driver:api(class, object)
-  return setmetatable({}, { __index = function(_, method)
-    return function(_, ...)
-      self:note_use(class .. ":" .. method)
-      for _, argument in pairs { ... } do
-        for option in pairs(type(argument) == "table" and argument or {}) do
-          if type(option) == "string" and option:find "^[%l_]+$" then self:note_use(class .. "." .. option) end
+  return setmetatable({}, {
+    __index = function(_, method)
+      return function(_, ...)
+        self:note_use(class .. ":" .. method)
+        for _, argument in pairs { ... } do
+          for option in pairs(type(argument) == "table" and argument or {}) do
+            if type(option) == "string" and option:find "^[%l_]+$" then self:note_use(class .. "." .. option) end
+          end
         end
+        return object[method](object, ...)
       end
-      return object[method](object, ...)
-    end
-  end })
+    end,
+  })
 end
 
 --- Counts the occurrences of a word, for which the verb `await` can wait.
@@ -109,7 +127,9 @@ end
 
 local function resolve(self, line, resolved)
   local args <const> = setmetatable({}, { __index = line.args })
-  if (args.if_version or ""):find "^@" then resolved.if_version = resolve_version(self, args.if_version) or UNKNOWN_VERSION end
+  if (args.if_version or ""):find "^@" then
+    resolved.if_version = resolve_version(self, args.if_version) or UNKNOWN_VERSION
+  end
   if args.version_min then args.version_min = resolve_version(self, args.version_min) or 0 end
   args.if_version = resolved.if_version or convert.number(args.if_version)
   if args.fence then
@@ -130,7 +150,9 @@ local function start(self, line)
   local is_open, message, code = true, nil, nil
   if line.args.handle then
     call.handle = self.handles[tonumber(line.args.handle)]
-    if not call.handle then is_open, code = false, "SKIPPED" end
+    if not call.handle then
+      is_open, code = false, "SKIPPED"
+    end
   end
   for _, class in ipairs { "septum", "stream" } do
     if is_open and line.args[class] then
@@ -143,9 +165,12 @@ local function start(self, line)
   end
   return function()
     local result
-    if is_open then result, message, code = verb(call.args, self, call) end
+    if is_open then
+      result, message, code = verb(call.args, self, call)
+    end
     self.results[line.id] = result
-    result = result or { status = code or "FAILED", message = message ~= "" and message or nil, opening = not is_open or nil }
+    result = result
+      or { status = code or "FAILED", message = message ~= "" and message or nil, opening = not is_open or nil }
     result.status = result.status or "OK"
     self:record("return", line.id, result)
     return result.status, result
@@ -160,7 +185,9 @@ function Driver:call_counted(line, finish)
   local ok <const>, message <const> = xpcall(finish or function() self:call(line) end, debug.traceback)
   -- A call on a node that the program has closed raises an error.
   local status <const> = not ok and (tostring(message):find("the node is closed", 1, true) and "ECLOSED" or "RAISED")
-  if status then self:record("return", line.id, { status = status, message = status == "RAISED" and tostring(message) or nil }) end
+  if status then
+    self:record("return", line.id, { status = status, message = status == "RAISED" and tostring(message) or nil })
+  end
   self.running = self.running - 1
 end
 
@@ -197,10 +224,14 @@ end
 -- The calls have timeouts of their own, so the runner ends a program that hangs here.
 local function join(self)
   for _, actor in pairs(self.actors) do
-    while actor[1] do task.sleep "2ms" end
+    while actor[1] do
+      task.sleep "2ms"
+    end
   end
   self.deferred = {}
-  while self.running > 0 do task.sleep "2ms" end
+  while self.running > 0 do
+    task.sleep "2ms"
+  end
 end
 
 local function report_stalls(self)
@@ -235,7 +266,9 @@ function Driver:close()
   self.write = function() end
   if self.cluster then
     if not self.keeps_data then self.cluster:stop() end
-    for _, node in ipairs(self.cluster.nodes) do node:close() end -- The audit is over, so the result has no meaning.
+    for _, node in ipairs(self.cluster.nodes) do
+      node:close()
+    end -- The audit is over, so the result has no meaning.
     self.cluster:close()
   end
 end

@@ -31,7 +31,8 @@ end
 local function push_successor(driver, call, job)
   local value <const> = ("%sn%d"):format(job.data:match "^%w+", driver:count "successor")
   driver:event(call, "successor", { id = job.id, value = value, parent = job.data })
-  local id <const>, is_added <const>, code <const> = call.jobs:push(job.queue, value, { unique = job.id, successor = true })
+  local id <const>, is_added <const>, code <const> =
+    call.jobs:push(job.queue, value, { unique = job.id, successor = true })
   driver:event(call, "pushed", { value = value, status = id and "OK" or code, count = id and (is_added and 1 or 0) })
 end
 
@@ -56,16 +57,23 @@ local function handle(driver, call, job)
 end
 
 function M.work(args, driver, call)
-  return driver:keep(call, "worker", call.jobs:work(args.queue, {
-    concurrency = number(args.concurrency), limit = duration(args.limit), drain = args.form == 0 and "2s" or nil,
-  }, function(job) return handle(driver, call, job) end))
+  return driver:keep(
+    call,
+    "worker",
+    call.jobs:work(args.queue, {
+      concurrency = number(args.concurrency), limit = duration(args.limit), drain = args.form == 0 and "2s" or nil,
+    }, function(job) return handle(driver, call, job) end)
+  )
 end
 
 function M.limit(args, _, call)
-  return result(nil, call.jobs:limit(args.queue, {
-    concurrency = number(args.concurrency), rate = number(args.rate), key_concurrency = number(args.key_concurrency),
-    key_rate = number(args.key_rate),
-  }))
+  return result(
+    nil,
+    call.jobs:limit(args.queue, {
+      concurrency = number(args.concurrency), rate = number(args.rate), key_concurrency = number(args.key_concurrency),
+      key_rate = number(args.key_rate),
+    })
+  )
 end
 
 function M.pause(args, _, call) return result(nil, call.jobs:pause(args.queue)) end

@@ -32,7 +32,9 @@ function M.septum(args, _, call)
   return septum and {}, message, code
 end
 
-function M.septum_delete(args, _, call) return result(nil, call.mycel:delete_septum(args.name, { timeout = args.timeout })) end
+function M.septum_delete(args, _, call)
+  return result(nil, call.mycel:delete_septum(args.name, { timeout = args.timeout }))
+end
 
 function M.alter(args, _, call) return result(nil, call.mycel:alter(args.name, args.spec, args.if_version)) end
 
@@ -59,9 +61,13 @@ function M.incr(args, _, call)
   return with_version("count", call.septum:incr(args.key, tonumber(args.delta), options))
 end
 
-function M.append(args, _, call) return with_version("count", call.septum:append(args.key, args.value, change_options(args))) end
+function M.append(args, _, call)
+  return with_version("count", call.septum:append(args.key, args.value, change_options(args)))
+end
 
-function M.swap(args, _, call) return with_version("value", call.septum:swap(args.key, args.value, change_options(args))) end
+function M.swap(args, _, call)
+  return with_version("value", call.septum:swap(args.key, args.value, change_options(args)))
+end
 
 function M.process(args, _, call)
   return with_version("value", call.septum:process(args.key, "concat", args.value, call_options(args)))
@@ -85,15 +91,19 @@ function M.invalidate(args, _, call) return found(call.septum:invalidate(args.ke
 
 function M.batch(args, _, call)
   local changes <const>, keys <const>, writes <const>, items <const> = programs.changes(args.changes), {}, {}, {}
-  for i, change in ipairs(changes) do keys[i], writes[i] = change.key, { change.key, change.value } end
+  for i, change in ipairs(changes) do
+    keys[i], writes[i] = change.key, { change.key, change.value }
+  end
   local verb <const> = changes[1].verb
   local options <const> = { timeout = args.timeout, raw = verb ~= "del" and args.form % 2 == 0 or nil }
   local values <const>, second <const>, code <const> =
     call.septum[verb .. "_many"](call.septum, verb == "put" and writes or keys, options)
   if not values then return nil, second, code end
   for i, key in ipairs(keys) do
-    items[i] = verb == "del" and { "DONE" } or verb == "put" and { "OK", "", values[key] }
-      or values[key] and { "OK", values[key], second[key] } or { "ENOTFOUND" }
+    items[i] = verb == "del" and { "DONE" }
+      or verb == "put" and { "OK", "", values[key] }
+      or values[key] and { "OK", values[key], second[key] }
+      or { "ENOTFOUND" }
   end
   return { items = items }
 end
@@ -110,7 +120,8 @@ function M.commit(args, _, call)
   if not version then return nil, results, code end
   for i, change in ipairs(changes) do
     local verb <const>, value <const> = change.verb, results[i]
-    items[i] = verb == "check" and { "OK" } or value == nil and { "ENOTFOUND" }
+    items[i] = verb == "check" and { "OK" }
+      or value == nil and { "ENOTFOUND" }
       or { "OK", verb == "get" and value or "", verb == "put" and value or "", verb == "incr" and value or "" }
   end
   return { items = items }
@@ -125,8 +136,8 @@ function M.transact(args, driver, call)
     if args.drop then tx:del(args.drop) end
     if args.subject then
       tx:publish(args.subject, convert.value(args.message), {
-        key = args.message_key, id = args.message_id, headers = convert.headers(args), bytes = args.form % 2 == 0 or nil,
-        delay = args.form < 3 and convert.duration(args.message_delay) or nil,
+        key = args.message_key, id = args.message_id, headers = convert.headers(args),
+        bytes = args.form % 2 == 0 or nil, delay = args.form < 3 and convert.duration(args.message_delay) or nil,
         at = args.form >= 3 and args.message_delay and call.node:now() + args.message_delay / 1000 or nil,
       })
     end
@@ -139,10 +150,11 @@ end
 function M.discard_outbox(args, _, call) return result("count", call.septum:discard_outbox { stream = args.target }) end
 
 function M.scan(args, _, call)
-  local items <const>, options <const> = {}, {
-    limit = convert.number(args.limit), keys_only = flag(args.keys_only), timeout = args.timeout, start = args.start,
-    stop = args.stop, sorted = flag(args.sorted), reverse = flag(args.reverse),
-  }
+  local items <const>, options <const> =
+    {}, {
+      limit = convert.number(args.limit), keys_only = flag(args.keys_only), timeout = args.timeout, start = args.start,
+      stop = args.stop, sorted = flag(args.sorted), reverse = flag(args.reverse),
+    }
   if args.form == 1 then
     local ok <const>, message <const> = pcall(function()
       for key, value, version in call.septum:scan(args.prefix, options) do
@@ -155,7 +167,9 @@ function M.scan(args, _, call)
   repeat
     local page <const>, next_cursor <const>, code <const> = call.septum:page(args.prefix, cursor, options)
     if not page then return nil, next_cursor, code end
-    for i = 1, #page, 3 do items[#items + 1] = { page[i], page[i + 1], page[i + 2] } end
+    for i = 1, #page, 3 do
+      items[#items + 1] = { page[i], page[i + 1], page[i + 2] }
+    end
     cursor = next_cursor
   until cursor == ""
   return { items = items }
@@ -165,9 +179,17 @@ function M.count(args, _, call) return result("count", call.septum:count(args.pr
 
 function M.watch(args, driver, call)
   local token <const> = driver.results["token" .. (args.resume or "")]
-  local watch <const>, message <const>, code <const> = call.septum:watch(args.prefix, function(event)
-    driver:event(call, event.kind, { key = event.key, value = event.value, version = event.version, code = event.code })
-  end, { from = token, bytes = args.form % 2 == 0 or nil })
+  local watch <const>, message <const>, code <const> = call.septum:watch(
+    args.prefix,
+    function(event)
+      driver:event(
+        call,
+        event.kind,
+        { key = event.key, value = event.value, version = event.version, code = event.code }
+      )
+    end,
+    { from = token, bytes = args.form % 2 == 0 or nil }
+  )
   if watch then driver:record("event", call.id, { kind = "ready", resumed = token and true }) end
   return driver:keep(call, "watch", watch, message, code)
 end
@@ -179,24 +201,32 @@ function M.watch_token(args, driver, call)
 end
 
 function M.loader(args, driver, call)
-  return driver:keep(call, "loader", call.septum:loader(function(key)
-    if key:find "2$" then return nil end
-    local value <const> = ("L%dn%d"):format(call.id, driver:count("load" .. call.id))
-    driver:event(call, "load", { key = key, value = value })
-    return value
-  end, { ttl = ttl_of(args) or nil, timeout = args.timeout }))
+  return driver:keep(
+    call,
+    "loader",
+    call.septum:loader(function(key)
+      if key:find "2$" then return nil end
+      local value <const> = ("L%dn%d"):format(call.id, driver:count("load" .. call.id))
+      driver:event(call, "load", { key = key, value = value })
+      return value
+    end, { ttl = ttl_of(args) or nil, timeout = args.timeout })
+  )
 end
 
 function M.load(args, _, call) return found(call.handle.api:get(args.key)) end
 
 function M.writer(args, driver, call)
-  return driver:keep(call, "writer", call.septum:write_behind(args.name, function(batch)
-    if args.fails and driver:count("batch" .. call.id) == 1 then return nil, "the database is down" end
-    for _, change in ipairs(batch) do
-      driver:event(call, change.kind, { key = change.key, value = change.value, version = change.version })
-      driver:count("written-" .. convert.text(change.value))
-    end
-  end, { prefix = args.prefix, size = convert.number(args.size), every = convert.duration(args.every) }))
+  return driver:keep(
+    call,
+    "writer",
+    call.septum:write_behind(args.name, function(batch)
+      if args.fails and driver:count("batch" .. call.id) == 1 then return nil, "the database is down" end
+      for _, change in ipairs(batch) do
+        driver:event(call, change.kind, { key = change.key, value = change.value, version = change.version })
+        driver:count("written-" .. convert.text(change.value))
+      end
+    end, { prefix = args.prefix, size = convert.number(args.size), every = convert.duration(args.every) })
+  )
 end
 
 function M.writer_remove(args, _, call) return found(call.septum:remove_write_behind(args.name)) end

@@ -48,13 +48,16 @@ function M.stream_delete(args, _, call)
 end
 
 local function publish_options(args)
-  return { key = args.key, id = args.id, if_next = number(args.if_next), timeout = args.timeout, fence = args.fence or nil }
+  return {
+    key = args.key, id = args.id, if_next = number(args.if_next), timeout = args.timeout, fence = args.fence or nil,
+  }
 end
 
 function M.stream_publish(args, _, call)
   local options <const> = publish_options(args)
   options.headers, options.bytes, options.ttl = convert.headers(args), args.form % 2 == 0 or nil, duration(args.ttl)
-  options.if_subject_last, options.rollup, options.if_last_id = number(args.if_subject_last), args.rollup, args.if_last_id
+  options.if_subject_last, options.rollup, options.if_last_id =
+    number(args.if_subject_last), args.rollup, args.if_last_id
   options.if_subject = args.form < 3 and args.if_subject_last and args.subject or nil
   return position(call.stream:publish(args.subject, convert.value(args.value), options))
 end
@@ -71,12 +74,16 @@ function M.stream_sequenced(args, _, call)
   local messages <const>, after <const> = {}, tonumber(args.after)
   for i, value in ipairs(programs.split(args.values, ",")) do
     messages[i] = {
-      number = after + i, subject = args.subject, data = convert.value(value), key = args.key, headers = convert.headers(args),
+      number = after + i, subject = args.subject, data = convert.value(value), key = args.key,
+      headers = convert.headers(args),
     }
   end
-  return result("version", call.stream:publish_sequenced(args.producer, after, messages, {
-    upto = tonumber(args.upto), bytes = args.form % 2 == 0 or nil, timeout = args.timeout,
-  }))
+  return result(
+    "version",
+    call.stream:publish_sequenced(args.producer, after, messages, {
+      upto = tonumber(args.upto), bytes = args.form % 2 == 0 or nil, timeout = args.timeout,
+    })
+  )
 end
 
 function M.producer_info(args, _, call) return document(call.stream:producer_info(args.producer)) end
@@ -93,8 +100,8 @@ end
 local function query(args)
   return {
     partition = tonumber(args.partition), filter = args.filter, first = number(args.first), last = number(args.last),
-    keep = number(args.keep), latest_at = number(args.latest_at), count = number(args.count), reverse = flag(args.reverse),
-    wait = duration(args.wait), timeout = args.timeout,
+    keep = number(args.keep), latest_at = number(args.latest_at), count = number(args.count),
+    reverse = flag(args.reverse), wait = duration(args.wait), timeout = args.timeout,
   }
 end
 
@@ -110,7 +117,9 @@ function M.subject_counts(args, _, call) return document(call.stream:count_subje
 
 function M.purge(args, _, call) return result("count", call.stream:purge(query(args))) end
 
-function M.trim(args, _, call) return result("version", call.stream:trim(tonumber(args.offset), tonumber(args.partition))) end
+function M.trim(args, _, call)
+  return result("version", call.stream:trim(tonumber(args.offset), tonumber(args.partition)))
+end
 
 function M.delete_message(args, _, call)
   return result(nil, call.stream:delete_message(tonumber(args.offset), tonumber(args.partition)))
@@ -125,7 +134,9 @@ function M.delete_group(args, _, call) return result(nil, call.stream:delete_gro
 function M.stream_info(_, _, call)
   local partitions <const>, message <const>, code <const> = call.stream:info()
   local summary <const> = {}
-  for i, info in ipairs(partitions or {}) do summary[i] = { partition = info.partition, last = info.last } end
+  for i, info in ipairs(partitions or {}) do
+    summary[i] = { partition = info.partition, last = info.last }
+  end
   return document(partitions and summary, message, code)
 end
 
@@ -145,7 +156,11 @@ local function handle(driver, call, message)
   if action == "p" then
     delivery:requeue()
   elseif args.pull or args.form % 2 == 0 then
-    if action == "f" then delivery:nack(nil, "planned failure") else delivery:ack() end
+    if action == "f" then
+      delivery:nack(nil, "planned failure")
+    else
+      delivery:ack()
+    end
   else
     return action == "f"
   end
@@ -153,23 +168,37 @@ end
 
 function M.consume(args, driver, call)
   local options <const> = set_start({
-    filter = args.filter, retries = args.attempts and args.attempts - 1, dead_letters = args.dead_letters, order = args.order,
-    latest_at = number(args.latest_at), relayed = flag(args.relayed), owner = number(args.owner), ack = duration(args.ack),
-    ack_steps = args.ack_steps and { duration(args.ack_steps) }, backoff = duration(args.backoff),
-    backoff_max = duration(args.backoff_max), parallel = number(args.parallel), in_flight = number(args.in_flight),
-    pending = number(args.pending), idle = duration(args.idle),
+    filter = args.filter,
+    retries = args.attempts and args.attempts - 1,
+    dead_letters = args.dead_letters,
+    order = args.order,
+    latest_at = number(args.latest_at),
+    relayed = flag(args.relayed),
+    owner = number(args.owner),
+    ack = duration(args.ack),
+    ack_steps = args.ack_steps and { duration(args.ack_steps) },
+    backoff = duration(args.backoff),
+    backoff_max = duration(args.backoff_max),
+    parallel = number(args.parallel),
+    in_flight = number(args.in_flight),
+    pending = number(args.pending),
+    idle = duration(args.idle),
   }, args, call.node)
-  local fields <const>, message <const>, code <const> = driver:keep(call, "consumer",
+  local fields <const>, message <const>, code <const> = driver:keep(
+    call,
+    "consumer",
     call.stream:consume(args.name, options, not args.pull and function(delivery)
       if handle(driver, call, delivery) then return nil, "planned failure" end
-    end or nil))
+    end or nil)
+  )
   if fields then driver.handles[call.id].call = call end
   return fields, message, code
 end
 
 function M.fetch(args, driver, call)
   local messages <const>, message <const>, code <const> = call.handle.api:fetch(tonumber(args.count), {
-    wait = duration(args.wait), bytes = args.form % 2 == 0 or nil,
+    wait = duration(args.wait),
+    bytes = args.form % 2 == 0 or nil,
   })
   for _, delivery in ipairs(messages or {}) do
     if driver.handles[tonumber(args.handle)] then handle(driver, call.handle.call, delivery) end

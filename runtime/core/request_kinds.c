@@ -19,8 +19,8 @@ const struct core_request_kind core_request_kinds[CORE_REQUEST_LIMIT] = {
         KEY_READ | CORE_KIND_TAG_IN_THIRD},
     [MYCO_REQUEST_PUT] = {core_serve_put_or_delete, CORE_ACCESS_WRITE, KEY_WRITE},
     [MYCO_REQUEST_DEL] = {core_serve_put_or_delete, CORE_ACCESS_WRITE, KEY_WRITE},
-    [MYCO_REQUEST_CHANGE] = {core_serve_change, CORE_ACCESS_WRITE, KEY_WRITE,
-        MYCO_FEATURE_OPERATIONS},
+    [MYCO_REQUEST_CHANGE] = {core_serve_change, CORE_ACCESS_WRITE,
+        KEY_WRITE | CORE_KIND_CHECKS_PENDING, MYCO_FEATURE_OPERATIONS},
     [MYCO_REQUEST_BATCH] = {core_serve_batch, CORE_ACCESS_NONE,
         CORE_KIND_SPANS_SHARDS | CORE_KIND_HAS_ORDERS | CORE_KIND_REPLIES_INLINE | KEY_READ |
             CORE_KIND_TAG_IN_THIRD,
@@ -49,7 +49,7 @@ const struct core_request_kind core_request_kinds[CORE_REQUEST_LIMIT] = {
         CORE_KIND_REPLIES_INLINE | KEY_READ, MYCO_FEATURE_GROUPS, &core_commands_retry_rule},
     [MYCO_REQUEST_STREAM] = {core_serve_stream, CORE_ACCESS_WRITE,
         CORE_KIND_IS_PARTITIONED | CORE_KIND_WRITES_STREAMS | CORE_KIND_REPLIES_INLINE |
-            CORE_KIND_POLLS,
+            CORE_KIND_POLLS | CORE_KIND_CHECKS_PENDING,
         MYCO_FEATURE_STREAMS, &core_stream_retry_rule},
     [MYCO_REQUEST_TIMED] = {core_serve_timed_request, CORE_ACCESS_WRITE, 0, MYCO_FEATURE_TIMED,
         &core_timed_retry_rule},

@@ -123,7 +123,7 @@ return {
       local consumer <const> = assert(stream:consume("group", {}))
       return function()
         assert(stream:publish("subject", SMALL))
-        assert(assert(consumer:fetch(1, { wait = "1m" }))[1]:ack())
+        assert(consumer:fetch(1, { wait = "1m" }))[1]:ack()
       end
     end,
   },

@@ -11,9 +11,10 @@
 #include "core/serve/direct_read_gate.h"
 #include "core/serve/write_receipts.h"
 
-#define SEQUENCE_SKIP_MAX   (UINT64_C(1) << 60) /* No clock or peer may use up the numbers. */
-#define RELEASE_INTERVAL_MS 1000
-#define KEEP_MARGIN_S       2 /* A shard counts whole seconds, and its first can be very short. */
+#define SEQUENCE_SKIP_MAX    (UINT64_C(1) << 60) /* No clock or peer may use up the numbers. */
+#define RELEASE_INTERVAL_MS  1000
+#define URGENT_RELEASE_BYTES (1024 * 1024) /* These results are released in the next tick. */
+#define KEEP_MARGIN_S        2 /* A shard counts whole seconds, and its first can be very short. */
 /* A result that is this small and expires this soon is not worth a message and a log record. */
 #define UNRELEASED_SIZE_MAX   16
 #define UNRELEASED_KEEP_S_MAX 15
@@ -135,6 +136,7 @@ bool core_attempt_on_settled(struct core_op *op, struct myco_result *result)
 struct release {
     uint64_t primary, client;
     uint64_t sequence; /* The client's newest attempt whose value has arrived. */
+    size_t bytes;
 };
 
 uint16_t core_result_keep_s(const struct core_reads *reads, uint64_t timeout_ns)
@@ -151,19 +153,17 @@ void core_result_note_arrival(
     myco_mutex_lock(&reads->releases_mutex);
     struct release *release =
         myco_map_ensure(&reads->releases, myco_hash_mix(primary, id->client), sizeof *release);
-    *release = (struct release){primary, id->client, max_u64(release->sequence, id->sequence)};
+    *release = (struct release){
+        primary, id->client, max_u64(release->sequence, id->sequence), release->bytes + size};
     myco_mutex_unlock(&reads->releases_mutex);
 }
 
-/* A call connection has no other unfinished attempt, but the loop may have an older one. */
-static void send_release(struct myco_core *core, const struct release *release)
+/* Returns false if an older attempt of the loop holds the floor back. A call connection has none. */
+static bool send_release(struct myco_core *core, const struct release *release)
 {
     struct myco_buf out = {0};
     uint64_t floor =
         release->client == core->client->id ? current_floor(core) : release->sequence + 1;
-    struct core_write_id id = {release->client, release->sequence};
-    if (floor <= id.sequence)
-        core_result_note_arrival(core->reads, release->primary, &id, SIZE_MAX);
     myco_buf_u64(&out, release->client);
     myco_buf_u64(&out, floor);
     if (release->primary == core->identity.id)
@@ -171,20 +171,25 @@ static void send_release(struct myco_core *core, const struct release *release)
     else
         core_send(core, release->primary, MYCO_MESSAGE_RELEASE, &out);
     myco_buf_free(&out);
+    return floor > release->sequence;
 }
 
 void core_attempts_tick(struct myco_core *core)
 {
     struct core_reads *reads = core->reads;
     uint64_t now_ms = myco_now_ms(core->env);
+    bool is_due = now_ms - core->client->released_ms >= RELEASE_INTERVAL_MS || core->leaving;
     follow_features_and_clock(core);
-    if (now_ms - core->client->released_ms < RELEASE_INTERVAL_MS && !core->leaving) return;
-    core->client->released_ms = now_ms;
+    if (is_due) core->client->released_ms = now_ms;
     myco_mutex_lock(&reads->releases_mutex);
     struct myco_map releases = reads->releases;
     reads->releases = (struct myco_map){0};
     myco_mutex_unlock(&reads->releases_mutex);
-    MYCO_MAP_EACH (const struct release, release, &releases) send_release(core, release);
+    MYCO_MAP_EACH (const struct release, release, &releases) {
+        struct core_write_id id = {release->client, release->sequence, .keep_s = UINT16_MAX};
+        if ((!is_due && release->bytes < URGENT_RELEASE_BYTES) || !send_release(core, release))
+            core_result_note_arrival(reads, release->primary, &id, release->bytes);
+    }
     myco_map_free_with_values(&releases);
 }
 
@@ -336,7 +341,8 @@ bool core_op_waits_for_unsettled_write(struct core_op *op)
 {
     op->follows_unsettled = false;
     if (!op->core->client->unsettled.count || !may_meet_unsettled_write(op)) return false;
-    op->follows_unsettled = !op->is_write && core_op_has_trait(op, CORE_KIND_CHECKS_PENDING) &&
+    op->follows_unsettled = core_op_has_trait(op, CORE_KIND_CHECKS_PENDING) &&
+                            !(op->is_write && core_op_has_trait(op, CORE_KIND_IS_PARTITIONED)) &&
                             LOAD_RELAXED(&op->core->reads->has_receipt_expiry) &&
                             !has_mark(op->core, unlogged_mark(op->septum));
     if (op->follows_unsettled) core_trace_event(op->core, "read follows unsettled", 0, 0, 0);

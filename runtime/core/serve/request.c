@@ -107,6 +107,10 @@ int core_request_run(struct core_replica *replica, const struct core_request *re
     const struct core_token *token)
 {
     bool is_attempt = replica && request->kind != MYCO_REQUEST_SETTLE;
+    bool has_one_key = request->kind == MYCO_REQUEST_GET || request->kind == MYCO_REQUEST_CHANGE;
+    if (request->follows_unsettled && has_one_key &&
+        myco_shard_has_pending_write(replica->shard, request->key, NULL))
+        return MYCO_EUNAVAILABLE;
     if (is_attempt && !core_receipts_admit(replica, token, request->orders)) return 0;
     int rc = token->core->request_kinds[request->kind].serve(replica, request, token);
     if (rc && is_attempt) core_receipts_on_rejection(replica, token, rc);

@@ -326,9 +326,6 @@ int core_serve_get_request(struct core_replica *replica, const struct core_reque
     const struct core_token *token)
 {
     const struct myco_fence *fence = &request->fence;
-    if (request->follows_unsettled &&
-        myco_shard_has_pending_write(replica->shard, request->key, NULL))
-        return MYCO_EUNAVAILABLE;
     if (!fence->name) {
         respond_to_get(replica, request->key, token);
         return 0;

@@ -235,8 +235,8 @@ static bool is_segment_lost_at(const struct core_partition *partition, uint64_t 
            core_partition_check_segment_lost(partition, offset, &err);
 }
 
-static int serve_read(
-    struct core_partition *partition, struct myco_reader *in, const struct core_token *token)
+static int serve_read(struct core_partition *partition, struct myco_reader *in,
+    bool is_end_unsettled, const struct core_token *token)
 {
     enum myco_from from = (enum myco_from)myco_read_u8(in);
     uint64_t start_value = myco_read_u64(in);
@@ -247,6 +247,7 @@ static int serve_read(
     request.query.first = core_partition_start_offset(partition, from, start_value);
     if (!request.query.first && is_segment_lost_at(partition, start_value)) return MYCO_ECORRUPT;
     if (!request.query.first) return MYCO_EUNAVAILABLE; /* Retried once the segment has loaded. */
+    if (is_end_unsettled && request.query.first > partition->last) return MYCO_EUNAVAILABLE;
     if (from == MYCO_FROM_TIME && request.query.first > partition->last)
         request.start_ms = start_value;
     return park_request(partition, token, &request, wait_ms);
@@ -469,6 +470,10 @@ int core_serve_stream(struct core_replica *replica, const struct core_request *r
     if (!partition) return replica->partition ? MYCO_EUNAVAILABLE : MYCO_EINVAL;
     core_partition_init_primary(partition);
     enum core_stream_verb verb = (enum core_stream_verb)myco_read_u8(&in);
+    /* A page can end anywhere, so only an empty one would deny that an unsettled append exists. */
+    bool is_unsettled = request->follows_unsettled && myco_shard_last_offset(replica->shard) >
+                                                          myco_shard_applied_offset(replica->shard);
+    if (is_unsettled && verb != CORE_VERB_READ) return MYCO_EUNAVAILABLE;
     switch (verb) {
     case CORE_VERB_APPEND:
     case CORE_VERB_APPEND_OPTIONS:
@@ -477,7 +482,7 @@ int core_serve_stream(struct core_replica *replica, const struct core_request *r
     case CORE_VERB_APPEND_SEQUENCED:
         return core_partition_append(partition, key, verb, &in, fence, &own_token);
     case CORE_VERB_IN_ORDER: return core_append_order_serve(partition, key, &in, fence, &own_token);
-    case CORE_VERB_READ: return serve_read(partition, &in, token);
+    case CORE_VERB_READ: return serve_read(partition, &in, is_unsettled, token);
     case CORE_VERB_SELECT:
     case CORE_VERB_COUNT:
     case CORE_VERB_SUBJECTS:

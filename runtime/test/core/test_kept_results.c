@@ -66,6 +66,21 @@ static void test_release(const char *what, bool is_local, bool is_batch)
     ok(kept_bytes() < VALUE_SIZE, "and a restart does not bring it back");
 }
 
+static void test_large_results(void)
+{
+    struct answer answer = {0};
+    use_septum(open_septum("large", DURABLE, NULL));
+    size_t most_bytes = 0;
+    for (unsigned i = 0; i < 5; i++) {
+        put(septum, KEY, zeros(11 * VALUE_SIZE));
+        start_take(PATIENT_MS, &answer);
+        require(&answer, "take a value");
+        run_for(400);
+        if (kept_bytes() > most_bytes) most_bytes = kept_bytes();
+    }
+    ok(most_bytes < VALUE_SIZE, "large results are freed in the next tick");
+}
+
 static void test_caller_is_gone(bool restarts)
 {
     struct answer answer = {0};
@@ -242,12 +257,41 @@ static void test_reads_on_full_disk(bool is_redis, bool is_local)
                 run_redis(GET("u"), MYCO_REDIS_READS, 1000) == MYCO_EUNAVAILABLE &&
                 run_redis("*1\r\n$6\r\nDBSIZE\r\n", MYCO_REDIS_READS, 1000) == MYCO_EUNAVAILABLE,
             "as do those of Redis");
+    if (kit_engine)
+        is_int(run_redis(GET("k") INCR("n"), 0, 1000), 0, "a pipeline with a write is answered");
     set_disks_full(false);
     is_int(get(client, septum, write.key).status, 0, "with free space, a read finds the write");
 }
 
+static int read_stream(uint64_t offset)
+{
+    struct answer answer = {0};
+    struct myco_buf request = {0};
+    myco_buf_u8(&request, CORE_VERB_READ);
+    myco_buf_u8(&request, MYCO_FROM_OFFSET);
+    myco_buf_u64(&request, offset);
+    myco_buf_u32(&request, 10); /* The count */
+    myco_buf_u32(&request, 0);  /* The time to wait */
+    core_stream_request(core_of(client), septum, 0, &request, 1000, on_answer, &answer);
+    return await(&answer);
+}
+
+static void test_stream_on_full_disk(void)
+{
+    struct answer answer = {0};
+    use_septum(open_septum("events", "replicas=1", "events.>"));
+    append(septum, "events.a", myco_str("old"));
+    set_disks_full(true);
+    start_append(client, zeros(1000000), &answer);
+    is_int(await(&answer), MYCO_EUNKNOWN, "an append meets a full disk");
+    is_int(read_stream(1), 0, "earlier messages can be read");
+    is_int(read_stream(2), MYCO_EUNAVAILABLE, "but not the end of the partition");
+}
+
 int main(void)
 {
+    IN_NEW_CLUSTER(test_stream_on_full_disk());
+    IN_NEW_CLUSTER(test_large_results());
     IN_NEW_CLUSTER(test_release("a remote write", false, false));
     IN_NEW_CLUSTER(test_release("a local write", true, false));
     IN_NEW_CLUSTER(test_release("a batch", false, true));

@@ -3,6 +3,7 @@
 #include "curl/client.h"
 
 #include <curl/curl.h>
+#include <openssl/ssl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,6 +13,7 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/system_files.h"
+#include "base/tls_session.h"
 #include "platform/clock.h"
 #include "platform/process.h"
 #include "platform/socket_set.h"
@@ -41,6 +43,8 @@ struct myco_curl_transfer {
     int64_t progress_bytes; /* The result of bytes_transferred() at `progress_ms`. */
     uint64_t progress_ms, idle_timeout_ms;
     char message[CURL_ERROR_SIZE];
+    char *ca_file;
+    struct myco_err ca_error;
     myco_http_cb cb;
     void *data;
 };
@@ -122,10 +126,42 @@ static bool set_path_option(CURL *easy, CURLoption option, const char *path)
     return path == NULL || path[0] == '\0' || curl_easy_setopt(easy, option, path) == CURLE_OK;
 }
 
-/* Trusts `ca`, or else the CAs that OpenSSL would use by default, as base/tls_session.c does. */
-static bool set_trusted_cas(CURL *easy, const char *ca)
+/* Replaces libcurl's empty store. Like libcurl, accepts an intermediate CA as a trust anchor. */
+static CURLcode on_tls_context(CURL *easy, void *context, void *data)
+{
+    struct myco_curl_transfer *transfer = data;
+    X509_STORE *store = X509_STORE_new();
+    (void)easy;
+    if (store == NULL) return CURLE_OUT_OF_MEMORY;
+    SSL_CTX_set_cert_store(context, store);
+    X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(context), X509_V_FLAG_PARTIAL_CHAIN);
+    return myco_tls_trust_cas(context, transfer->ca_file, &transfer->ca_error)
+               ? CURLE_SSL_CACERT_BADFILE
+               : CURLE_OK;
+}
+
+static bool curl_uses_our_openssl(void)
+{
+    const char *version = curl_version_info(CURLVERSION_NOW)->ssl_version;
+    return version != NULL && !strncmp(version, "OpenSSL/", 8) &&
+           !strcmp(version + 8, OpenSSL_version(OPENSSL_VERSION_STRING));
+}
+
+/* Trusts `ca`, or else the CAs that OpenSSL would use by default, as base/tls_session.c does.
+ * libcurl would parse them for each connection, so it gets that file's cache where possible. It
+ * would also apply the callback to an HTTPS proxy, for which `ca` is not meant. */
+static bool set_trusted_cas(struct myco_curl_transfer *transfer, const char *ca, const char *proxy)
 {
     char path_buffer[MYCO_INSTALLED_PATH_MAX];
+    CURL *easy = transfer->easy;
+    if (curl_uses_our_openssl() && !curl_strnequal(proxy, "https:", 6)) {
+        transfer->ca_file = myco_strdup(ca != NULL ? ca : "");
+        curl_easy_setopt(easy, CURLOPT_CAINFO, NULL);
+        curl_easy_setopt(easy, CURLOPT_SSL_CTX_DATA, transfer);
+        /* This directory is never read. libcurl reuses only connections that have the same one. */
+        return set_path_option(easy, CURLOPT_CAPATH, *transfer->ca_file ? ca : "<system>") &&
+               curl_easy_setopt(easy, CURLOPT_SSL_CTX_FUNCTION, on_tls_context) == CURLE_OK;
+    }
     if (ca != NULL && ca[0] != '\0') {
         curl_easy_setopt(easy, CURLOPT_CAPATH, NULL); /* Do not also trust the system's CAs. */
         return set_path_option(easy, CURLOPT_CAINFO, ca);
@@ -220,7 +256,7 @@ static bool set_options(
            curl_easy_setopt(easy, CURLOPT_PROXY, proxy) == CURLE_OK &&
            set_path_option(easy, CURLOPT_SSLCERT, request->certificate) &&
            set_path_option(easy, CURLOPT_SSLKEY, request->key) &&
-           set_trusted_cas(easy, request->ca_file) && set_headers(transfer, request);
+           set_trusted_cas(transfer, request->ca_file, proxy) && set_headers(transfer, request);
 }
 
 struct myco_curl_transfer *myco_curl_send(
@@ -251,6 +287,7 @@ void myco_curl_cancel(struct myco_curl_transfer *transfer)
     curl_slist_free_all(transfer->headers);
     myco_list_remove(&transfer->link);
     myco_buf_free(&transfer->body);
+    myco_free(transfer->ca_file);
     myco_free(transfer);
 }
 
@@ -313,6 +350,8 @@ static void finish_with_result(struct myco_curl_transfer *transfer, CURLcode res
         snprintf(
             message, CURL_ERROR_SIZE, "the response is larger than %zu bytes", transfer->body_max);
         finish_transfer(transfer, MYCO_ETOOBIG, message);
+    } else if (transfer->ca_error.code) {
+        finish_transfer(transfer, MYCO_EDENIED, transfer->ca_error.message);
     } else if (proxy_status >= 300) {
         bool is_transient = myco_http_status_is_transient((int)proxy_status);
         snprintf(message, CURL_ERROR_SIZE, "the proxy rejected the connection with status %ld",

@@ -1,5 +1,6 @@
 /* Client and server TLS sessions, using OpenSSL with two memory BIOs. The certificate files are
- * read for each connection, so a renewed certificate takes effect with the next connection. */
+ * read for each connection, so a renewed certificate takes effect with the next connection. A
+ * client parses its trusted CAs again only if their file has changed, as that takes up to 100 ms. */
 #include "base/tls_session.h"
 
 #include <limits.h>
@@ -10,12 +11,16 @@
 #include <openssl/x509v3.h>
 
 #include "base/assert.h"
+#include "base/hash.h"
 #include "base/mem.h"
 #include "base/system_files.h"
 #include "base/tls_listeners.h"
 #include "platform/file.h"
+#include "platform/process.h"
+#include "platform/thread.h"
 
-#define READ_CHUNK_SIZE 16384
+#define READ_CHUNK_SIZE  16384
+#define CACHED_CA_STORES 8
 
 struct myco_tls_session {
     SSL *ssl;
@@ -96,11 +101,50 @@ static int load_certificate(
     return 0;
 }
 
-static int load_trusted_cas(SSL_CTX *context, const char *ca, struct myco_err *err)
+/* Returns a hash that changes with the path, and whenever the file or directory there does. */
+static uint64_t hash_file_state(const char *path)
 {
-    SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
-    if (!is_path_set(ca)) return myco_trust_system_cas(context, err);
-    return SSL_CTX_load_verify_file(context, ca) == 1 ? 0 : set_file_error(ca, err);
+    struct myco_os_file_info info;
+    if (!path || myco_os_path_info(path, &info)) return 0;
+    const uint64_t state[] = {
+        myco_hash_str(path), info.id.file, info.size, (uint64_t)info.modified_ns};
+    return myco_hash(state, sizeof state);
+}
+
+static uint64_t hash_system_ca_state(void)
+{
+    char buffer[MYCO_INSTALLED_PATH_MAX];
+    const char *file = myco_os_getenv("SSL_CERT_FILE"), *directory = myco_os_getenv("SSL_CERT_DIR");
+    if (!file) file = myco_fallback_ca_file(buffer);
+    return myco_hash_mix(hash_file_state(file ? file : X509_get_default_cert_file()),
+        hash_file_state(directory ? directory : X509_get_default_cert_dir()));
+}
+
+int myco_tls_trust_cas(SSL_CTX *context, const char *ca, struct myco_err *err)
+{
+    static myco_mutex mutex = MYCO_MUTEX_INIT;
+    static struct cached_store {
+        uint64_t state;
+        X509_STORE *store;
+    } cache[CACHED_CA_STORES]; /* Latest use first. */
+    uint64_t state = is_path_set(ca) ? hash_file_state(ca) : hash_system_ca_state();
+    size_t i = 0;
+    int rc = 0;
+    myco_mutex_lock(&mutex);
+    while (i < CACHED_CA_STORES - 1 && cache[i].state != state) i++;
+    if (cache[i].store && cache[i].state == state)
+        SSL_CTX_set1_cert_store(context, cache[i].store);
+    else if (!is_path_set(ca))
+        rc = myco_trust_system_cas(context, err);
+    else if (SSL_CTX_load_verify_file(context, ca) != 1)
+        rc = set_file_error(ca, err);
+    if (rc == 0 && state && X509_STORE_up_ref(SSL_CTX_get_cert_store(context))) {
+        X509_STORE_free(cache[i].store);
+        memmove(cache + 1, cache, i * sizeof *cache);
+        cache[0] = (struct cached_store){state, SSL_CTX_get_cert_store(context)};
+    }
+    myco_mutex_unlock(&mutex);
+    return rc;
 }
 
 static int require_client_certificates(SSL_CTX *context, const char *ca, struct myco_err *err)
@@ -139,7 +183,8 @@ static int configure_client(
 {
     SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION);
     int rc = is_path_set(files->certificate_path) ? load_certificate(context, files, err) : 0;
-    return rc ? rc : load_trusted_cas(context, files->ca_path, err);
+    SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
+    return rc ? rc : myco_tls_trust_cas(context, files->ca_path, err);
 }
 
 /* Creates a TLS context without session tickets. A client that only writes would leave them unread,

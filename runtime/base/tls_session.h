@@ -31,6 +31,10 @@ struct ssl_ctx_st;
 int myco_tls_configure_listener(
     struct ssl_ctx_st *context, const struct myco_pem_files *files, struct myco_err *err);
 
+/* Makes a client's SSL_CTX, which trusts nothing yet, trust the CAs in `ca_path`, or else those of
+ * the system. Contexts share the parsed CAs, so do not change the context's store afterwards. */
+int myco_tls_trust_cas(struct ssl_ctx_st *context, const char *ca_path, struct myco_err *err);
+
 /* A server that uses the newest files that passed myco_pem_files_check(). Free it after use. */
 struct myco_tls_server;
 int myco_tls_server_new(

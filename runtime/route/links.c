@@ -9,7 +9,10 @@
  * sender as lost, and the hop count is limited. */
 #include "route/route_private.h"
 
+#include "wire/message.h"
+
 #define LINK_DROP_DELAY_MS 1000 /* How long an unwanted connection stays open. */
+#define DEMAND_MS          5000 /* How long a publish makes a link to another leaf wanted. */
 
 const struct myco_route_position *myco__find_position(const struct myco_route *route, uint64_t id)
 {
@@ -57,6 +60,7 @@ static bool star_wants_link(const struct myco_route *route, uint64_t peer)
         return true;
     const struct myco_route_position *target =
         route->own_position ? myco__find_position(route, peer) : NULL;
+    if (target && route->links_leaves_on_demand) return is_hub(target);
     return target && should_be_linked(route, route->own_position, target);
 }
 
@@ -121,7 +125,9 @@ uint64_t myco_route_next_hop(const struct myco_route *route, uint64_t peer)
 {
     if (myco_map_get(&route->linked_peers, peer)) return peer;
     const struct myco__peer *next_hop = myco__next_hop(route, peer, 0);
-    return next_hop ? next_hop->id : 0;
+    return !next_hop                                                              ? 0
+           : route->links_leaves_on_demand && !myco_route_wants_link(route, peer) ? peer
+                                                                                  : next_hop->id;
 }
 
 static void ensure_link(struct myco_route *route, struct myco__peer *peer)
@@ -147,6 +153,19 @@ void myco__reconcile_link(struct myco_route *route, struct myco__peer *peer)
     bool needs_session = !route->mesh && !peer->up && !peer->presumed_up;
     if (needs_session && myco__session_state(peer) == MYCO__SESSION_CLOSED)
         myco__schedule_peer_check(route, peer);
+}
+
+/* The link is queued for dropping from the start, which is postponed while it is in demand. If it
+ * cannot be dialled, the next attempt follows after DEMAND_MS. */
+void myco__note_demand(struct myco_route *route, struct myco__peer *peer, uint8_t type)
+{
+    if (type < MYCO_MESSAGE_PUBLISH || type > MYCO_MESSAGE_PUBLISH_HEADED) return;
+    uint64_t now_ms = myco_now_ms(route->env);
+    if (!peer->linked && now_ms < peer->in_demand_until_ms) return;
+    peer->in_demand_until_ms = now_ms + DEMAND_MS;
+    if (peer->linked) return;
+    ensure_link(route, peer);
+    myco__reconcile_link(route, peer);
 }
 
 void myco__drop_link(struct myco_route *route, struct myco__peer *peer)
@@ -191,7 +210,8 @@ void myco__drop_expired_links(struct myco_route *route, uint64_t now_ms)
         if (peer->drop_link_at_ms > now_ms) break; /* The list is ordered by deadline. */
         peer->drop_link_at_ms = now_ms + LINK_DROP_DELAY_MS;
         myco_list_remove(link);
-        bool can_drop = peer->switch_state == MYCO__SWITCH_NONE && has_other_path(route, peer);
+        bool can_drop = peer->switch_state == MYCO__SWITCH_NONE && has_other_path(route, peer) &&
+                        now_ms >= peer->in_demand_until_ms;
         bool postponed = !can_drop || myco__switch_to_relay(route, peer);
         myco_list_append(postponed ? &route->dropping : &expired_peers, link);
     }

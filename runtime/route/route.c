@@ -179,6 +179,7 @@ static int op_send(struct myco_transport *transport, uint64_t id, enum myco_lane
     struct myco_route *route = route_of(transport);
     struct myco__peer *peer = myco__route_find_peer(route, id);
     int rc = MYCO_ENOTCONN;
+    if (route->links_leaves_on_demand && peer) myco__note_demand(route, peer, type);
     if (peer && myco__uses_direct_link(peer))
         return route->lower->ops->send(route->lower, id, lane, type, payload);
     if (peer) rc = myco__flow_send(route, peer, lane, type, payload);
@@ -370,6 +371,7 @@ void myco_route_set_topology(struct myco_route *route, const struct myco_route_t
 {
     route->mesh = topology->position_count == 0 && !topology->links_only_direct_ids;
     route->has_topology = true;
+    route->links_leaves_on_demand = topology->links_leaves_on_demand;
     /* A full mesh keeps the old topology, whose relay paths serve until all nodes are connected. */
     if (!route->mesh) copy_topology(route, topology);
     route->own_position = myco__find_position(route, route->options.self);
@@ -380,7 +382,8 @@ void myco_route_send_many(struct myco_route *route, const uint64_t *peers, size_
     enum myco_lane lane, uint8_t type, struct myco_buf *payload, int *results)
 {
     for (size_t i = 0; i < count; i++) {
-        const struct myco__peer *peer = myco__route_find_peer(route, peers[i]);
+        struct myco__peer *peer = myco__route_find_peer(route, peers[i]);
+        if (route->links_leaves_on_demand && peer) myco__note_demand(route, peer, type);
         results[i] = 1; /* 1 tells myco__flow_send_many() to relay the message to this peer. */
         if (!peer || !myco__uses_direct_link(peer)) continue;
         struct myco_buf copy = {0};

@@ -66,11 +66,14 @@ struct myco_route_topology {
     size_t direct_count;
     /* If `positions` is NULL (topology unknown), link only to `direct_ids`. */
     bool links_only_direct_ids;
+    /* This node, a leaf, links to every hub, and to another leaf while it publishes to that. */
+    bool links_leaves_on_demand;
 };
 void myco_route_set_topology(struct myco_route *route, const struct myco_route_topology *topology);
 /* Returns whether the topology links this node with `peer`. */
 bool myco_route_wants_link(const struct myco_route *route, uint64_t peer);
-/* Returns the next hop to `peer`: the peer itself if it is connected, or 0 if there is no path. */
+/* Returns the next hop to `peer`: the peer itself if it is connected or a leaf that is linked on
+ * demand, or 0 if there is no path. */
 uint64_t myco_route_next_hop(const struct myco_route *route, uint64_t peer);
 /* Iterates over the directly connected peers. `*cursor` starts at 0. Returns 0 at the end. */
 uint64_t myco_route_next_linked_peer(const struct myco_route *route, uint32_t *cursor);

@@ -84,6 +84,7 @@ struct myco__peer {
     /* While the peer is reached via a relay, do not dial before this; or 0. */
     uint64_t redial_at_ms;
     uint64_t drop_link_at_ms;
+    uint64_t in_demand_until_ms; /* Publishes have made this node want a link until then. */
     enum myco__path_switch_state switch_state;
     uint64_t path_switch_deadline_ms;
     struct myco_list switch_link;   /* In route->switching while sends wait for a path change. */
@@ -108,7 +109,7 @@ struct myco_route {
     uint32_t session_count;
     int broken_link_count;
 
-    bool mesh, has_topology;
+    bool mesh, has_topology, links_leaves_on_demand;
     struct myco_map positions; /* Node ID → struct myco_route_position, in `position_array`. */
     struct myco_route_position *position_array;
     const struct myco_route_position *own_position; /* This node's entry in `positions`, or NULL. */
@@ -137,6 +138,8 @@ void myco__start_tick_timer(struct myco_route *route);
 /* links.c */
 const struct myco_route_position *myco__find_position(const struct myco_route *route, uint64_t id);
 /* Creates, keeps or drops the connection to match the topology, and opens a session if needed. */
+/* Call this for each message to `peer` if `links_leaves_on_demand` is set. */
+void myco__note_demand(struct myco_route *route, struct myco__peer *peer, uint8_t type);
 void myco__reconcile_link(struct myco_route *route, struct myco__peer *peer);
 /* Returns the neighbour, other than `except`, that is the next hop to `to`, or NULL. */
 struct myco__peer *myco__next_hop(const struct myco_route *route, uint64_t to, uint64_t except);

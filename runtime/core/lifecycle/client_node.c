@@ -10,8 +10,9 @@
 #include "consensus/leader/command_submission.h"
 #include "consensus/state/feature_hold.h"
 #include "core/lifecycle/lifecycle_internal.h"
+#include "stream/pubsub/bus.h"
 
-#define CONNECT_WAIT_MS        250  /* The longest wait for connections to all live nodes. */
+#define CONNECT_WAIT_MS        1000 /* The longest wait for the subscriptions of all live nodes. */
 #define SEED_SILENCE_MS_MAX    2500 /* A client node asks its seeds every second. */
 #define REPLACED_AFTER_MS      5000
 #define DISKLESS_GONE_AFTER_MS 10000 /* The default store lease. */
@@ -44,11 +45,13 @@ static void await_feature(struct myco_core *core, uint64_t waited_ms)
                                   core->options.timeout_ms, on_caught_up, core) == 0;
 }
 
-/* Messages reach only the subscribers on connected nodes, and a ready node may publish at once. */
-static bool is_connected_to_all(struct myco_core *core)
+/* Messages reach only the subscribers that this node knows, and a ready node may publish at once. */
+static bool knows_all_subscribers(struct myco_core *core)
 {
     MYCO_SWIM_EACH (member, core->swim)
-        if (member->state == MYCO_MEMBER_ALIVE && !core_peer_is_up(core, member->id)) return false;
+        if (member->state == MYCO_MEMBER_ALIVE &&
+            !myco_bus_knows_subscriptions_of(core->bus, member->id))
+            return false;
     return true;
 }
 
@@ -59,7 +62,7 @@ bool core_client_node_may_join(struct myco_core *core)
     if (!core->state->members.count) return false; /* The Raft log has not arrived. */
     if (!lifecycle->has_log_since_ms) lifecycle->has_log_since_ms = now_ms;
     uint64_t waited_ms = now_ms - lifecycle->has_log_since_ms;
-    if (is_feature_active(core)) return waited_ms >= CONNECT_WAIT_MS || is_connected_to_all(core);
+    if (is_feature_active(core)) return waited_ms >= CONNECT_WAIT_MS || knows_all_subscribers(core);
     await_feature(core, waited_ms);
     return false;
 }
@@ -110,6 +113,7 @@ void core_client_node_refresh(struct myco_core *core)
     if (!core->lifecycle->is_announced && !myco_core_is_alone(core)) {
         core->lifecycle->is_announced = true;
         myco_swim_announce_metadata(core->swim);
+        myco_bus_greet_peers(core->bus);
     }
     if (core->leaving) return;
     core_join_try(core);

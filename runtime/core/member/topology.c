@@ -145,6 +145,18 @@ static void read_hub_assignments(const msgpack_object *result, const struct live
     table->position_count = count;
 }
 
+/* On a client node, replaces a full mesh, in which idle clients would need a connection per pair.
+ * The members still see a mesh, and relay in it. */
+static void make_all_members_hubs(
+    struct myco_route_topology *table, const struct live_member *list, size_t member_count)
+{
+    struct myco_route_position *positions = myco_alloc(member_count * sizeof *positions);
+    for (size_t i = 0; i < member_count; i++)
+        positions[i] =
+            (struct myco_route_position){list[i].id, list[i].id, list[(i + 1) % member_count].id};
+    *table = (struct myco_route_topology){positions, member_count, .links_leaves_on_demand = true};
+}
+
 /* The policy does not see client nodes, which must not be hubs. Each gets the hubs of a member. */
 static void add_client_positions(
     struct myco_route_topology *table, const struct live_member *list, size_t count)
@@ -239,11 +251,15 @@ static void update_routes(struct core_topology *topology)
     uint64_t clients_hash = 0;
     while (policy_member_count && live_members[policy_member_count - 1].is_client)
         clients_hash ^= live_members[--policy_member_count].id;
+    bool is_client = core_is_client_node(core);
+    for (size_t i = 0; is_client && i < policy_member_count; i++)
+        clients_hash ^= live_members[i].id;
     if (is_policy_active(core)) {
         if (!policy_member_count) goto out; /* This is a client node, and no member is up. */
         pack_policy_input(&call.input, live_members, policy_member_count);
         routes.direct_count = list_direct_links(topology, direct);
-    } else if (!core->joined && member_count > FULL_MESH_ON_JOIN_MAX) {
+    } else if (!core->joined &&
+               (is_client ? policy_member_count : member_count) > FULL_MESH_ON_JOIN_MAX) {
         routes.direct_count = list_initial_peers(core, live_members, member_count, direct);
         routes.links_only_direct_ids = true;
     }
@@ -252,6 +268,9 @@ static void update_routes(struct core_topology *topology)
     if (ok && is_policy_active(core))
         ok = evaluate_policy(topology, &call, live_members, policy_member_count, &routes);
     if (ok) {
+        if (is_client && !routes.position_count && !routes.links_only_direct_ids &&
+            policy_member_count && member_count - policy_member_count > 1)
+            make_all_members_hubs(&routes, live_members, policy_member_count);
         add_client_positions(&routes, live_members, member_count);
         /* Records the action, but never backs off: all nodes must switch routes together. */
         if (is_policy_active(core))

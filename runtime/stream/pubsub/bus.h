@@ -140,6 +140,10 @@ int myco_bus_publish_deduplicated(struct myco_bus *bus, const struct myco_msg *m
     void (*done)(int status, void *data), void *data, struct myco_err *err);
 void myco_bus_receive(struct myco_bus *bus, uint64_t from, uint8_t type, struct myco_slice payload);
 void myco_bus_peer_up(struct myco_bus *bus, uint64_t node);
+/* Makes every peer acknowledge this node's subscriptions, even if there are none. Only after this
+ * call does the next function tell whether a peer's subscriptions have arrived. */
+void myco_bus_greet_peers(struct myco_bus *bus);
+bool myco_bus_knows_subscriptions_of(const struct myco_bus *bus, uint64_t node);
 void myco_bus_peer_down(struct myco_bus *bus, uint64_t node); /* Forgets its subscriptions. */
 void myco_bus_forget_peer(
     struct myco_bus *bus, uint64_t node); /* It is down, and will not return. */

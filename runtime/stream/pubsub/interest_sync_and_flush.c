@@ -295,6 +295,19 @@ void myco_bus_peer_up(struct myco_bus *bus, uint64_t node)
     schedule_flush_check(bus);
 }
 
+void myco_bus_greet_peers(struct myco_bus *bus)
+{
+    bus->change_serial++;
+    schedule_interest_sync(bus);
+}
+
+/* A peer sends its own subscriptions when the connection comes up, so they precede its ack. */
+bool myco_bus_knows_subscriptions_of(const struct myco_bus *bus, uint64_t node)
+{
+    const struct myco__peer *peer = myco_map_get(&bus->peers, node);
+    return peer && peer->acked_serial > 0;
+}
+
 void myco_bus_peer_down(struct myco_bus *bus, uint64_t node)
 {
     MYCO_ASSERT(!bus->is_in_send_callback);

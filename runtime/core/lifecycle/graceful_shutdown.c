@@ -33,7 +33,7 @@
 #include "core/schedule/schedule.h"
 #include "core/serve/serve.h"
 #include "core/serve/write_behind_backlog.h"
-#include "core/shards/replicas.h"
+#include "core/shards/active_replicas.h"
 #include "core/stream/segment_handover.h"
 #include "core/stream/stream.h"
 #include "store/journal.h"
@@ -625,7 +625,8 @@ static void on_store_flushed(void *data)
     enter_stage(core, LEAVE_WAIT);
     core->lifecycle->leave.deadline_ms = myco_now_ms(core->env) + core->lifecycle->leave.timeout_ms;
     core_farewell_broadcast(core, CORE_FAREWELL_STOPPING, MYCO_FEATURE_DRAIN);
-    myco_timer_start(&core->lifecycle->leave.step_timer, STEP_INTERVAL_MS, STEP_INTERVAL_MS);
+    myco_timer_start(&core->lifecycle->leave.step_timer, STEP_INTERVAL_MS,
+        core_scan_interval_ms(core, STEP_INTERVAL_MS));
     core_leave_tick(core);
 }
 

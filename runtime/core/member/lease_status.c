@@ -6,6 +6,7 @@
 #include "core/election/election.h"
 #include "core/member/adaptive_latency.h"
 #include "core/member/member_state.h"
+#include "core/shards/active_replicas.h"
 #include "core/shards/replicas.h"
 
 #define RECENT_LEASE_LOSS_MS 600000
@@ -13,7 +14,7 @@
 
 bool core_needs_lease(struct myco_core *core)
 {
-    return core_primary_count(core) + core_leadership_count(core) > 0 || core_has_locks(core);
+    return core_has_primaries(core) || core_leadership_count(core) > 0 || core_has_locks(core);
 }
 
 bool core_has_lease_or_sleeps(struct myco_core *core)

@@ -14,6 +14,7 @@
 #include "core/election/election.h"
 #include "core/member/adaptive_latency.h"
 #include "core/member/member_state.h"
+#include "core/shards/active_replicas.h"
 #include "core/shards/replicas.h"
 
 #define SLOW_NODE_LATE_TICKS_MIN 3
@@ -148,7 +149,7 @@ static bool may_transfer_raft_leadership(struct myco_core *core, uint64_t now_ms
     /* The election `nodosum` only mirrors the Raft leadership, so do not count it. */
     if (raft_election && raft_election->holder == core->identity.id && leadership_count > 0)
         leadership_count--;
-    bool has_roles = core_primary_count(core) + leadership_count > 0;
+    bool has_roles = core_has_primaries(core) || leadership_count > 0;
     return !has_roles || now_ms - core->member->lag.slow_at_ms >= RAFT_HANDOVER_DELAY_MS;
 }
 

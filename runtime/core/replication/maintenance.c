@@ -53,11 +53,12 @@ static bool needs_handover_or_backup(struct core_replica *replica)
 
 static bool is_replica_busy(struct core_replica *replica)
 {
-    return replica->loading_epoch || replica->frozen_barrier || replica->handover_version ||
-           myco_shard_has_holds(replica->shard) || !myco_shard_is_idle(replica->shard) ||
-           myco_shard_is_sealed(replica->shard) || myco_shard_is_locked(replica->shard) ||
-           core_backlog_may_exist(replica) || core_outbox_has_entries(replica) ||
-           needs_handover_or_backup(replica);
+    /* A leaving node sends no barrier, so its frozen replicas have nothing to wait for. */
+    return replica->loading_epoch || (replica->frozen_barrier && !replica->core->leaving) ||
+           replica->handover_version || myco_shard_has_holds(replica->shard) ||
+           !myco_shard_is_idle(replica->shard) || myco_shard_is_sealed(replica->shard) ||
+           myco_shard_is_locked(replica->shard) || core_backlog_may_exist(replica) ||
+           core_outbox_has_entries(replica) || needs_handover_or_backup(replica);
 }
 
 static void deactivate_if_idle(struct core_replica *replica, uint64_t now_ms)

@@ -231,6 +231,7 @@ bool core_hand_over_primaries(struct myco_core *core, bool move_all, struct myco
     if (body.size) submit_handovers(core, &body);
     bool is_leaving = core->leave_stage == LEAVE_HAND_OVER;
     if (sealed_count || is_leaving)
-        myco_timer_start(retry, POLL_MS + visited_count / VISITS_PER_MS, 0);
+        myco_timer_start(retry,
+            POLL_MS + (is_leaving ? core->replicas.count : visited_count) / VISITS_PER_MS, 0);
     return sealed_count > 0 || has_more;
 }

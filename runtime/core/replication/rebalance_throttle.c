@@ -175,7 +175,10 @@ size_t core_move_allowance_bytes(void *data)
             myco_list_append(&moves->queue, &replica->transfer_link);
         return 0;
     }
-    if (moves->budget_bytes < CHUNK_BYTES_MIN || core_memory_pauses_transfer(replica)) return 0;
+    bool needs_memory = myco_table_count(myco_shard_table(replica->shard)) > 0;
+    if (moves->budget_bytes < CHUNK_BYTES_MIN ||
+        (needs_memory && core_memory_pauses_transfer(replica)))
+        return 0;
     size_t share_bytes = moves->budget_bytes / moves->active_count;
     size_t allowed_bytes = share_bytes > CHUNK_BYTES_MIN ? share_bytes : CHUNK_BYTES_MIN;
     moves->budget_bytes -= allowed_bytes;

@@ -202,7 +202,8 @@ void core_memory_tick(struct myco_core *core)
     }
     bool replicas_changed = memory->last_replica_count != core->replicas.count;
     if (replicas_changed) memory->needs_heap_trim = true;
-    if ((is_active || replicas_changed) && now_ms - memory->counted_ms >= RECOUNT_INTERVAL_MS)
+    if ((is_active || replicas_changed) &&
+        now_ms - memory->counted_ms >= core_scan_interval_ms(core, RECOUNT_INTERVAL_MS))
         measure_data_bytes(core);
     if (!core->options.measure_memory) return;
     uint64_t interval_ms = is_active ? ACTIVE_MEASURE_INTERVAL_MS : IDLE_MEASURE_INTERVAL_MS;

@@ -52,6 +52,14 @@ void core_deactivate_replica(struct core_replica *replica, uint64_t delay_ms)
     myco_timer_start(&replica->activation_timer, min_u64(delay_ms, WAKE_DELAY_MS_MAX), 0);
 }
 
+bool core_has_primaries(struct myco_core *core)
+{
+    if (core->shards->inactive_primary_count) return true;
+    CORE_EACH_ACTIVE (replica, core)
+        if (is_primary(replica)) return true;
+    return false;
+}
+
 uint32_t core_primary_count(struct myco_core *core)
 {
     uint32_t primary_count = core->shards->inactive_primary_count;

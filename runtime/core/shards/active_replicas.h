@@ -22,6 +22,14 @@ static inline void core_activate(struct core_replica *replica)
     if (myco_list_empty(&replica->active_link)) core_reactivate_replica(replica);
 }
 
+/* Returns the interval for a periodic scan of all replicas. It is longer than `interval_ms` if there
+ * are thousands, so that the scans take a constant share of the time. */
+static inline uint64_t core_scan_interval_ms(const struct myco_core *core, uint64_t interval_ms)
+{
+    return max_u64(interval_ms, interval_ms * core->replicas.count / 2048);
+}
+
+bool core_has_primaries(struct myco_core *core);
 void core_activate_all_replicas(struct myco_core *core);
 /* Stops periodic work on the replica for at most delay_ms. UINT64_MAX means until its next use. */
 void core_deactivate_replica(struct core_replica *replica, uint64_t delay_ms);

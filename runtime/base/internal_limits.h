@@ -25,6 +25,7 @@
     X(JOURNAL_BATCH_BYTES, 1 << 20) /* A batch may exceed this by one record. */                   \
     X(JOURNAL_SNAPSHOT_JOBS, 8)                                                                    \
     X(UNCOMMITTED_BYTES, 16 << 20)       /* Per shard. */                                          \
+    X(RETAINED_LOG_BYTES, 32 << 20)      /* Committed records of all shards. */                    \
     X(REPLICATION_WINDOW_BYTES, 1 << 20) /* Unacknowledged, per replica. */                        \
     X(REPLICATION_WINDOW_RECORDS, 4096)                                                            \
     X(REPLICATION_WINDOW_MESSAGES, 64)                                                             \
@@ -41,8 +42,9 @@
     X(SCAN_KEYS_PER_STEP, 1024)    /* About 0.5 ms of scanning. */                                 \
     X(WAITING_SCANS, 256)                                                                          \
     X(WATCH_PAGE_EVENTS, 2048)                                                                     \
-    X(RESHARD_SCANS, 4)       /* Shards of a node that are scanned at once. */                     \
-    X(RESHARD_REQUESTS, 4096) /* In flight, per node. */                                           \
+    X(WATCH_POLLS_PER_SEPTUM, 2048) /* With more, the watches of a node share polls. */            \
+    X(RESHARD_SCANS, 4)             /* Shards of a node that are scanned at once. */               \
+    X(RESHARD_REQUESTS, 4096)       /* In flight, per node. */                                     \
     X(RESHARD_BUCKETS_PER_BATCH, 4096)                                                             \
     X(BUS_DELIVERIES_PER_STEP, 4096)        /* So that I/O and timers can run. */                  \
     X(BUS_CREDIT_BYTES, 8 << 20)            /* Unacknowledged, per peer and pattern. */            \

@@ -16,6 +16,7 @@
 #include "base/mem.h"
 #include "base/numbers.h"
 #include "store/invariants.h"
+#include "store/shard_log_holds.h"
 #include "store/shard_time.h"
 
 static void on_timer(void *data)
@@ -31,7 +32,7 @@ struct myco_shard *myco_shard_new(
 {
     struct myco_shard *shard = myco_alloc(sizeof(*shard));
     shard->options = *options;
-    shard->options.tail_size_max = or_default(options->tail_size_max, MYCO__TAIL_SIZE_MAX);
+    shard->options.tail_size_max = or_default(options->tail_size_max, MYCO_SHARD_TAIL_SIZE_MAX);
     shard->options.pending_size_max =
         or_default(options->pending_size_max, MYCO_LIMIT(UNCOMMITTED_BYTES));
     shard->options.backlog_size_max = or_default(options->backlog_size_max, MYCO__BACKLOG_SIZE_MAX);

@@ -41,7 +41,6 @@
 #define MYCO__COLLECTION_PART_SIZE (64 * 1024) /* Snapshots split collections at this size. */
 #define MYCO__EPOCHS_MAX           1024u /* The log remembers this many of the latest epochs. */
 #define MYCO__EPOCHS_SENT_MAX      64u   /* The most epochs that a follower reports at once. */
-#define MYCO__TAIL_SIZE_MAX        (256u * 1024)
 /* Snapshot sends keep this × pending_size_max of log. */
 #define MYCO__SNAPSHOT_LOG_RETENTION_FACTOR 4u
 #define MYCO__BACKLOG_SIZE_MAX              (4u * 1024 * 1024)

@@ -4,6 +4,7 @@
 
 #include "base/hash.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "store/shard_internal.h"
 
 #define HOLDS_MAX      (2 * 65536u) /* Beyond this number, a hold ends with its response. */
@@ -73,10 +74,21 @@ void myco_shard_release_hold(struct myco_shard *shard, struct myco_log_hold *hol
     shard->hold_count--;
 }
 
-void myco_shard_retain_log(struct myco_shard *shard, unsigned duration_ms)
+/* The newest of these holds is the first in the list. */
+struct myco_log_hold *myco_shard_retain_log(
+    struct myco_shard *shard, uint64_t offset, unsigned duration_ms)
 {
-    myco_shard_hold_log(shard, UNKNOWN_READER, shard->log.base)->expires_ms =
-        myco_now_ms(shard->env) + duration_ms;
+    uint64_t expires_ms = myco_now_ms(shard->env) + duration_ms;
+    struct myco_log_hold *hold = shard->hold_count ? hold_of(shard->holds.next) : NULL;
+    if (offset < shard->log.base) offset = shard->log.base;
+    if (hold && hold->reader == UNKNOWN_READER && hold->offset <= offset &&
+        hold->expires_ms >= expires_ms)
+        return hold;
+    hold = myco_shard_hold_log(shard, UNKNOWN_READER, offset);
+    hold->expires_ms = expires_ms + duration_ms / 8;
+    myco_list_remove(&hold->link);
+    myco_list_append(shard->holds.next, &hold->link);
+    return hold;
 }
 
 void myco__holds_free(struct myco_shard *shard)
@@ -85,10 +97,19 @@ void myco__holds_free(struct myco_shard *shard)
     myco_map_free(&shard->awaiting_holds);
 }
 
-void myco_shard_set_tail_size(struct myco_shard *shard, uint64_t size)
+void myco_shard_set_tail_size(struct myco_shard *shard, size_t size)
 {
-    shard->options.tail_size_max = size < MYCO__TAIL_SIZE_MAX ? (size_t)size : MYCO__TAIL_SIZE_MAX;
+    shard->options.tail_size_max = size;
     myco__pace_trim_log(shard);
+    if (shard->log.count > 0) return;
+    myco_free(shard->log.ring); /* It never shrinks otherwise. */
+    shard->log.ring = NULL;
+    shard->log.ring_capacity = shard->log.head = 0;
+}
+
+size_t myco_shard_retained_size(const struct myco_shard *shard)
+{
+    return (size_t)min_u64(shard->log.applied_size, shard->options.tail_size_max);
 }
 
 size_t myco_shard_tail_size(const struct myco_shard *shard)

@@ -26,13 +26,17 @@ struct myco_log_hold *myco_shard_hold_log(
 void myco_shard_await_reader(
     struct myco_shard *shard, struct myco_log_hold *hold, unsigned duration_ms);
 void myco_shard_release_hold(struct myco_shard *shard, struct myco_log_hold *hold);
-/* Retains the whole log for `duration_ms`, for readers that this replica does not know yet. */
-void myco_shard_retain_log(struct myco_shard *shard, unsigned duration_ms);
+/* Retains the records after `offset` for at least `duration_ms`, for unknown readers. Calls that
+ * follow each other closely share the returned hold, which is valid until the next update. */
+struct myco_log_hold *myco_shard_retain_log(
+    struct myco_shard *shard, uint64_t offset, unsigned duration_ms);
 
-/* The tail is the committed records that a shard retains without a hold. Its size is in bytes, and
- * a size above the default is reduced to that. */
-void myco_shard_set_tail_size(struct myco_shard *shard, uint64_t size);
+/* The tail is the committed records that a shard retains without a hold. These set and get its limit,
+ * and get its current size, in bytes. */
+#define MYCO_SHARD_TAIL_SIZE_MAX (256u * 1024) /* The default limit. */
+void myco_shard_set_tail_size(struct myco_shard *shard, size_t size);
 size_t myco_shard_tail_size(const struct myco_shard *shard);
+size_t myco_shard_retained_size(const struct myco_shard *shard);
 
 /* Releases expired holds, and frees the records that no hold needs. Returns the bytes that holds
  * retain beyond options.tail_size_max. */

@@ -32,6 +32,8 @@ const char *core_backup_describe_gap(const struct myco_core *core);
 
 void core_backup_inspect(struct myco_core *core, struct msgpack_packer *pack); /* Topic "backup". */
 
+/* Copies the records that await an upload out of the shard's log, so that it may drop them. */
+void backup_upload_backlog_copy_records(struct core_replica *replica);
 void backup_upload_backlog_on_commit(struct core_replica *replica, const struct myco_write *write);
 void core_backup_pack_store_status(struct myco_core *core, struct msgpack_packer *pack);
 

@@ -166,6 +166,23 @@ static void speed_up_snapshot_after_write(
     backup_schedule_uploads(backup->core);
 }
 
+void backup_upload_backlog_copy_records(struct core_replica *replica)
+{
+    struct core_backup *backup = replica->core->backup;
+    if (!backup || !backup->uploads->store) return;
+    struct backup_shard_state *uploaded =
+        myco_map_get(&backup->uploads->shard_states, backup_replica_map_key(replica));
+    if (!uploaded || !uploaded->unqueued_record_bytes || !core_replica_is_primary(replica)) return;
+    uploaded->unqueued_record_bytes = 0;
+    struct shard_backlog *outbox = get_or_create_shard_backlog(backup, replica);
+    if (outbox->to == myco_shard_applied_offset(replica->shard)) return;
+    if (outbox->spooled_records.size > backlog_limit(backup, replica) ||
+        backup_spool_is_full(backup->spool))
+        reset_backlog(outbox, 0);
+    else
+        (void)fill_backlog(outbox, replica); /* An emptied backlog leads to a snapshot. */
+}
+
 /* Copies committed records to the upload queue once they fill half of the shard's in-memory log,
  * before the log can drop them. If there are fewer, they are copied only at the next upload. */
 void backup_upload_backlog_on_commit(struct core_replica *replica, const struct myco_write *write)
@@ -182,17 +199,9 @@ void backup_upload_backlog_on_commit(struct core_replica *replica, const struct 
     if (core_shard_memory(replica) > uploaded->peak_memory_bytes)
         uploaded->peak_memory_bytes = core_shard_memory(replica);
     uploaded->unqueued_record_bytes += write->key.size + write->value.size + RECORD_OVERHEAD;
-    if (uploaded->unqueued_record_bytes < backup_spool_chunk_size(backup->spool) / 2 &&
-        uploaded->unqueued_record_bytes < myco_shard_tail_size(replica->shard) / 2)
-        return;
-    uploaded->unqueued_record_bytes = 0;
-    outbox = get_or_create_shard_backlog(backup, replica);
-    if (outbox->to == myco_shard_applied_offset(replica->shard)) return;
-    if (outbox->spooled_records.size > backlog_limit(backup, replica) ||
-        backup_spool_is_full(backup->spool))
-        reset_backlog(outbox, 0);
-    else
-        (void)fill_backlog(outbox, replica); /* An emptied backlog leads to a snapshot. */
+    if (uploaded->unqueued_record_bytes >= backup_spool_chunk_size(backup->spool) / 2 ||
+        uploaded->unqueued_record_bytes >= myco_shard_tail_size(replica->shard) / 2)
+        backup_upload_backlog_copy_records(replica);
 }
 
 /* ── Exports ── */

@@ -99,6 +99,12 @@ static void end_write(struct core_op *op, int status)
     count_op_in_ordered_gates(op, NULL);
 }
 
+static void forget_request(const struct core_op *op)
+{
+    if (op->request_id && myco_map_del(&op->core->client->sent_requests, op->request_id))
+        op->core->client->sent_poll_count -= op->kind == MYCO_REQUEST_WATCH;
+}
+
 static void finish_op(struct core_op *op, const struct myco_result *result)
 {
     end_write(op, result->status);
@@ -106,7 +112,7 @@ static void finish_op(struct core_op *op, const struct myco_result *result)
     core_recent_failures_record(op, result);
     core_operation_latency_record(op);
     if (op->near_sequence) core_local_reads_cache_result(op, result);
-    if (op->request_id) myco_map_del(&op->core->client->sent_requests, op->request_id);
+    forget_request(op);
     struct core_token *token = op->token_id ? core_token_find(op->core, op->token_id) : NULL;
     /* A submitted write still completes in the shard, so drop its result callback. */
     if (token) token->on_result = NULL;
@@ -143,7 +149,7 @@ void core_op_requeue(struct core_op *op)
 {
     start_fast_retry_timer(op->core);
     if (op->state != CORE_OP_WAITING && op->on_lost) op->on_lost(op->data);
-    if (op->request_id) myco_map_del(&op->core->client->sent_requests, op->request_id);
+    forget_request(op);
     op->request_id = op->token_id = op->sent_to = 0;
     op->state = CORE_OP_WAITING;
     core_order_stall(op);
@@ -296,6 +302,7 @@ static void send_to_primary(struct core_op *op, uint64_t primary)
     op->state = CORE_OP_SENT;
     op->sent_to = primary;
     myco_map_put(&core->client->sent_requests, op->request_id, op);
+    core->client->sent_poll_count += op->kind == MYCO_REQUEST_WATCH;
 }
 
 /* Counts a get from a replica or a near cache, as serve/direct_reads.c does on other threads. */
@@ -656,7 +663,9 @@ void core_op_start(struct core_op *op)
     op->hold_count++;
     if (op->is_settling)
         (myco_now_ns(op->core->env) < op->deadline_ns ? attempt_op : on_deadline)(op);
-    else if (MYCO_AT_LIMIT(OPERATIONS, op->core->client->sent_requests.count) && is_limited(op))
+    else if (MYCO_AT_LIMIT(OPERATIONS,
+                 op->core->client->sent_requests.count - op->core->client->sent_poll_count) &&
+             is_limited(op))
         fail_at_limit(op);
     else if (op->key.failed || op->value.failed)
         core_op_fail(op, MYCO_ENOMEM, myco_strerror(MYCO_ENOMEM));

@@ -9,6 +9,7 @@
 struct core_client_component_state {
     struct myco_list pending_ops;  /* All operations whose callback has not run yet. */
     struct myco_map sent_requests; /* request ID → struct core_op that was sent to a peer */
+    size_t sent_poll_count;        /* The polls of watches among them. */
     uint64_t next_request_id;
     uint64_t id;                    /* Identifies this run of the node in the IDs of its writes. */
     struct myco_list open_attempts; /* Operations with an unfinished attempt, by sequence number. */
@@ -19,7 +20,7 @@ struct core_client_component_state {
     struct myco_timer retry_timer;
     bool is_retrying; /* `retry_timer` is set to retry operations, not only to check deadlines. */
     uint64_t last_retry_check_ns;             /* when the operations were last checked */
-    struct myco_list watches;                 /* watch.c */
+    struct myco_list watches, watch_groups;   /* watch.c */
     struct myco_list local_septa;             /* local_reads.c */
     struct myco_list registrations;           /* write_behind_registration.c */
     struct myco_list septum_requests;         /* septa.c: pending opens and deletions */

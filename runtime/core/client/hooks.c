@@ -19,6 +19,7 @@ static void open_client(struct myco_core *core)
     myco_list_init(&core->client->pending_ops);
     myco_list_init(&core->client->open_attempts);
     myco_list_init(&core->client->watches);
+    myco_list_init(&core->client->watch_groups);
     myco_list_init(&core->client->local_septa);
     myco_list_init(&core->client->registrations);
     myco_list_init(&core->client->septum_requests);

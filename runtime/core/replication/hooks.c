@@ -34,6 +34,7 @@ static void open_replication(struct myco_core *core)
 static void on_tick(struct myco_core *core)
 {
     core_replicas_tick(core);
+    core_log_budget_check(core);
     core_reserve_shard_log_offsets(core);
     core_disk_space_tick(core);
     core_load_report_tick(core);

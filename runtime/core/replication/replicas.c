@@ -28,8 +28,9 @@
 #include "store/shard_load.h"
 #include "store/shard_log_holds.h"
 
-#define REPLICATION_DELAY_MS 4    /* The delay that lets a cache replicate writes in batches. */
-#define WATCH_RETURN_MS      1000 /* A new primary retains its log until watches have found it. */
+#define REPLICATION_DELAY_MS  4    /* The delay that lets a cache replicate writes in batches. */
+#define WATCH_RETURN_MS       1000 /* A new primary retains its log until watches have found it. */
+#define RECORD_OVERHEAD_BYTES 256 /* Roughly what a log record needs besides its keys and values. */
 
 static int send_shard_message(uint64_t node, bool bulk, struct myco_buf *payload, void *data)
 {
@@ -204,6 +205,8 @@ static void on_commit(
     core_activate(replica);
     replica->bytes_since_upload += write->key.size + write->value.size;
     replica->writes_since_upload++;
+    core->replication->unchecked_log_bytes +=
+        write->key.size + write->value.size + RECORD_OVERHEAD_BYTES;
     replica->backup_lag_bytes += write->key.size + write->value.size;
     if (!replica->backup_lag_since_ms) replica->backup_lag_since_ms = myco_now_ms(core->env) + 1;
     if (write->is_internal) {
@@ -428,7 +431,7 @@ void core_replica_reconcile(
     bool was_primary = myco_shard_replica_set(replica->shard)->primary == self;
     if (record->set.primary == self && myco_shard_last_offset(replica->shard) &&
         record->set.epoch > myco_shard_replica_set(replica->shard)->epoch)
-        myco_shard_retain_log(replica->shard, WATCH_RETURN_MS);
+        myco_shard_retain_log(replica->shard, 0, WATCH_RETURN_MS);
     configure_replica(replica, &record->set);
     if (record->set.primary == self && !was_primary) {
         replica->primary_since_ms = myco_now_ms(core->env);
@@ -462,10 +465,7 @@ void core_replicas_reconcile(struct myco_core *core)
 static struct core_replica *get_replica(struct myco_core *core, uint64_t stream)
 {
     struct core_replica *replica = myco_map_get(&core->replicas, stream);
-    if (!replica) replica = create_replica(core, stream);
-    /* Recovery may not know yet which septa are streams, so it treats all logs like theirs. */
-    myco_shard_set_tail_size(replica->shard, core_stream_memory_share(core));
-    return replica;
+    return replica ? replica : create_replica(core, stream);
 }
 
 static int log_load_error(struct myco_core *core, uint64_t stream, int rc, const char *message,
@@ -505,6 +505,8 @@ static int load_record(
     int rc = kind == MYCO_SHARD_KIND_EVICTION
                  ? core_stream_replay_eviction(replica, position, bytes, &err)
                  : myco_shard_load_record(replica->shard, position, kind, bytes, &err);
+    replica->core->replication->unchecked_log_bytes += bytes.size + RECORD_OVERHEAD_BYTES;
+    core_log_budget_check(core);
     return log_load_error(core, stream, rc, "cannot load a shard's journal record", &err);
 }
 
@@ -556,10 +558,7 @@ int core_replicas_open(struct myco_core *core, struct myco_err *err)
     struct myco_journal_events events = {
         load_snapshot, load_record, on_journal_synced, on_journal_failed, on_snapshot_wanted, core};
     core_memory_limit_journal(core, &options);
-    int rc = myco_journal_open(&options, &events, &core->journal, err);
-    MYCO_MAP_EACH (struct core_replica, replica, &core->replicas)
-        myco_shard_set_tail_size(replica->shard, UINT64_MAX); /* Streams limit theirs again. */
-    return rc;
+    return myco_journal_open(&options, &events, &core->journal, err);
 }
 
 static void on_journal_closed(void *data)

@@ -17,8 +17,9 @@ struct core_replication {
     uint32_t barriers_sent, barriers_passed;
     bool is_raft_barrier_in_flight;
     bool reserve_in_flight;
-    uint64_t visit_count;   /* The ticks of maintenance.c. */
-    int64_t wall_offset_ms; /* The wall clock minus the monotonic clock. */
+    uint64_t log_budget, unchecked_log_bytes; /* At, and since, the last core_log_budget_check(). */
+    uint64_t visit_count;                     /* The ticks of maintenance.c. */
+    int64_t wall_offset_ms;                   /* The wall clock minus the monotonic clock. */
 };
 
 void core_replicas_close(struct myco_core *core);
@@ -29,6 +30,9 @@ void core_replicas_on_peer_up(struct myco_core *core, uint64_t node, uint64_t ge
 void core_replicas_on_peer_down(struct myco_core *core, uint64_t node);
 
 bool core_replica_has_successor(struct myco_core *core, const struct core_replica *replica);
+
+/* Shortens the shards' logs if they may have outgrown the node's budget. */
+void core_log_budget_check(struct myco_core *core);
 
 void core_load_report_tick(struct myco_core *core);
 

@@ -55,7 +55,8 @@ union core_request_fields {
     struct {
         uint64_t unused[2];
         uint32_t name_tag;
-        bool unused_flag, keys_only;
+        bool is_for_group; /* See serve/watch.c. Release 0.4.0 ignores it. */
+        bool keys_only;
     } watch;
     struct {
         uint64_t unused[2];

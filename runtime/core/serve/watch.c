@@ -8,7 +8,10 @@
  * If the node's holds exceed their limit, the slowest watcher of the largest log loses its records.
  *
  * A waiting poll moves past the writes to other keys. Its watcher gets that position in an empty
- * page before a planned change of primary, and before its own position leaves the replicas' logs. */
+ * page before a planned change of primary, and before its own position leaves the replicas' logs.
+ *
+ * A large group of watches (client/watch.c) polls for keys only, but its members want the values. A
+ * member polls only when it has changes, so the log is held for a fixed time instead. */
 #include <string.h>
 
 #include "base/internal_limits.h"
@@ -256,7 +259,8 @@ int core_serve_watch(struct core_replica *replica, const struct core_request *re
     const struct core_token *token)
 {
     struct myco_core *core = replica->core;
-    bool keys_only = request->fields.watch.keys_only;
+    bool keys_only = request->fields.watch.keys_only,
+         is_for_group = request->fields.watch.is_for_group;
     struct myco_reader in = myco_reader(request->value.data, request->value.size);
     struct core_parked_watch *parked = myco_alloc(sizeof *parked);
     parked->core = core;
@@ -277,11 +281,14 @@ int core_serve_watch(struct core_replica *replica, const struct core_request *re
              : parked->prefix.failed                                 ? MYCO_ENOMEM
              : core->serve->parked_watch_count >= PARKED_WATCHES_MAX ? MYCO_EFULL
                                                                      : 0;
-    if (rc == 0 && !keys_only &&
+    if (rc == 0 && (!keys_only || is_for_group) &&
         parked->deadline_ms + VALUE_WATCHER_GRACE_MS > replica->values_watched_until_ms)
         replica->values_watched_until_ms = parked->deadline_ms + VALUE_WATCHER_GRACE_MS;
     bool is_probe = keys_only && !parked->epoch && !wait_ms; /* No poll follows (local_reads.c). */
-    if (rc == 0 && !is_probe)
+    struct myco_log_hold *shared_hold = NULL;
+    if (rc == 0 && is_for_group && parked->epoch && !wait_ms)
+        shared_hold = myco_shard_retain_log(replica->shard, parked->offset, HOLD_MS);
+    else if (rc == 0 && !is_probe)
         parked->hold = myco_shard_hold_log(replica->shard, parked->caller.node,
             parked->epoch ? parked->offset : myco_shard_applied_offset(replica->shard));
     if (rc == 0 && !try_respond(parked, wait_ms == 0)) {
@@ -290,6 +297,7 @@ int core_serve_watch(struct core_replica *replica, const struct core_request *re
         if (token->wait) *token->wait = (struct core_wait){cancel_parked_watch, parked};
         return 0;
     }
+    if (shared_hold && parked->is_page_full) shared_hold->responded_ms = myco_now_ms(core->env);
     myco_buf_free(&parked->prefix);
     myco_free(parked);
     return rc;

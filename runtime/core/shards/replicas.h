@@ -67,9 +67,10 @@ struct core_replica {
     uint64_t values_watched_until_ms; /* Until then, a watch needs the values of string edits. */
     uint32_t name_tag; /* Of the septum's name, to detect a rename (serve/name_binding.h). */
     uint64_t renamed_at_offset; /* The last record that was applied under an earlier name. */
-    uint64_t last_sequence;     /* The journal sequence of its last record. */
-    uint64_t snapshot_bytes;    /* core_replica_data_bytes() at its last journal snapshot. */
-    uint64_t loading_epoch;     /* The epoch for which it is loading a backup, or 0. */
+    uint64_t checked_log_offset, log_recent_until_ms; /* See replication/log_budget.c. */
+    uint64_t last_sequence;                           /* The journal sequence of its last record. */
+    uint64_t snapshot_bytes; /* core_replica_data_bytes() at its last journal snapshot. */
+    uint64_t loading_epoch;  /* The epoch for which it is loading a backup, or 0. */
     uint64_t primary_since_ms;
     uint64_t bytes_since_upload, writes_since_upload;
     uint64_t backup_lag_bytes;    /* Committed bytes that are not known to be backed up. */

@@ -11,7 +11,6 @@
 #include "core/stream/removed_ids.h"
 #include "core/stream/segments.h"
 #include "core/stream/subject_index_build.h"
-#include "store/shard_log_holds.h"
 #include "store/shard_time.h"
 #include "stream/segment_file.h"
 #include "stream/subject_index.h"
@@ -471,9 +470,6 @@ void core_partition_tick(struct core_replica *replica)
         saturating_sub(core_expiry_now(replica), dedup_window_ms(replica)),
         saturating_sub(myco_elapsed_ms(replica->core->env), dedup_window_ms(replica)));
     core_index_tick(partition, options);
-    /* A partition has no watches, and its table is small. So a short log only means that a replica
-     * that falls behind gets a copy of the table sooner. */
-    myco_shard_set_tail_size(replica->shard, core_stream_memory_share(replica->core));
     core_sealing_update_unsealed_total(partition);
     if (!myco_shard_is_serving(replica->shard)) core_sealing_stop(partition);
     if (!myco_shard_is_serving(replica->shard) || !myco_lease_is_valid(replica->core->lease))

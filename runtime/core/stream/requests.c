@@ -196,10 +196,16 @@ void core_partition_schedule_pending_work(struct core_partition *partition)
     myco_defer(core->env, &core->streams->deferred_run, run_scheduled_partitions, core);
 }
 
+/* Requests that wait for a commit have as much room again, so idle fetches cannot displace them. */
+static bool is_full(const struct core_partition *partition, bool awaits_commit)
+{
+    return MYCO_AT_LIMIT(PARKED_FETCHES, partition->parked_count / (awaits_commit ? 2 : 1));
+}
+
 static int park_request(struct core_partition *partition, const struct core_token *token,
     struct core_parked_request *prototype, uint32_t wait_ms)
 {
-    if (MYCO_AT_LIMIT(PARKED_FETCHES, partition->parked_count)) return MYCO_EFULL;
+    if (is_full(partition, prototype->group && !prototype->max_count)) return MYCO_EFULL;
     struct myco_slice filter = prototype->query.filter;
     struct core_parked_request *request = myco_alloc(sizeof *request + filter.size);
     *request = *prototype;
@@ -348,7 +354,7 @@ static int serve_seek(
     if (!myco_read_done(in)) return MYCO_EPROTO;
     int rc = core_group_open(partition, name, NULL, 0, &request.group);
     if (rc) return rc;
-    if (MYCO_AT_LIMIT(PARKED_FETCHES, partition->parked_count)) return MYCO_EFULL;
+    if (is_full(partition, true)) return MYCO_EFULL;
     rc = core_group_seek(request.group, offset, &token->write_id);
     if (rc) return rc;
     request.awaited_change = myco_group_change_count(request.group->state);

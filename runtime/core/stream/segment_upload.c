@@ -17,7 +17,6 @@
 #include "core/shards/active_replicas.h"
 #include "core/stream/segments.h"
 #include "object/object.h"
-#include "store/shard_log_holds.h"
 
 #define LIST_RETRY_MS         1000
 #define LIST_INTERVAL_MS      60000
@@ -254,7 +253,7 @@ bool core_streams_await_store(struct myco_core *core)
 bool core_uploads_need_memory_copy(const struct core_segment *segment)
 {
     const struct core_partition *partition = segment->partition;
-    if (myco_shard_tail_size(partition->replica->shard) < STAGING_TAIL_SIZE_MIN) return false;
+    if (core_stream_memory_share(partition->replica->core) < STAGING_TAIL_SIZE_MIN) return false;
     return segment->is_still_in_table && core_segment_is(segment, CORE_NOT_UPLOADED) &&
            current_ms(partition) < partition->storage.uploads.backup_waits_until_ms &&
            core_segments_count(partition, CORE_NOT_UPLOADED) -

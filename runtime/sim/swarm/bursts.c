@@ -4,6 +4,7 @@
  *   - Every call completes, and a batch has one result for each of its items.
  *   - A batch of gets, a scan and a count include every key that was acknowledged before them.
  *   - A watch reports every acknowledged write exactly once, or a gap.
+  *   - A node's subscribers get each message that the node has accepted.
  *   - Once the load and the faults have ended, no node has work left (core/pending_work.c). */
 #include <inttypes.h>
 
@@ -16,6 +17,7 @@
 #include "core/serve/batch_codec.h"
 #include "sim/client_nodes.h"
 #include "sim/swarm/swarm.h"
+#include "stream/pubsub/bus.h"
 
 #define SEPTA_MAX     12
 #define KEYS          24
@@ -45,6 +47,7 @@ struct sim_bursts {
     struct burst_septum septa[SEPTA_MAX];
     unsigned septum_count, pending_calls;
     uint64_t succeeded, refused;
+    int64_t undelivered_messages[SIM_NODES_MAX]; /* From each node to its own subscribers. */
 };
 
 /* A call about consecutive keys. A key is one byte, and its value is the key and the round. */
@@ -94,7 +97,7 @@ static bool is_value_of(unsigned key, struct myco_slice value)
 
 static unsigned key_number(struct myco_slice key)
 {
-    return key.size == 1 ? *(const uint8_t *)key.data : KEYS;
+    return key.size == 1 ? *(const uint8_t *)key.data : UINT8_MAX;
 }
 
 /* ── Writes and gets ── */
@@ -289,6 +292,35 @@ static void submit_commands(struct burst_septum *owner, struct sim_node *node)
         myco_core_catch_up(node->core, TIMEOUT_MS, on_result, begin_call(owner, node, 0, 0));
 }
 
+static void on_message(const struct myco_msg *msg, void *data)
+{
+    const struct sim_node *node = data;
+    if (key_number(msg->data) == node->host)
+        node->world->bursts->undelivered_messages[node->host]--;
+}
+
+static const char *const patterns[] = {"bursts.now", "*.now", "bursts.>"};
+
+static void on_node_up(struct sim_node *node)
+{
+    node->world->bursts->undelivered_messages[node->host] = 0;
+    for (size_t i = 0; i < sizeof patterns / sizeof *patterns; i++) {
+        struct myco_bus_sub *sub;
+        int rc = myco_bus_subscribe(myco_core_bus(node->core), myco_str(patterns[i]), myco_str(""),
+            on_message, node, &sub, NULL);
+        MYCO_ASSERT(rc == 0);
+    }
+}
+
+static void publish_now(struct sim_node *node)
+{
+    const uint8_t host = (uint8_t)node->host;
+    for (unsigned i = 0; i < BURST_SIZE; i++)
+        if (!myco_bus_publish(myco_core_bus(node->core), myco_str("bursts.now"),
+                myco_bytes(&host, 1), myco_str(""), NULL, NULL))
+            node->world->bursts->undelivered_messages[host] += sizeof patterns / sizeof *patterns;
+}
+
 static void publish_later(struct burst_septum *owner, struct sim_node *node)
 {
     const struct myco_schedule request = {.size = sizeof request,
@@ -306,7 +338,7 @@ static void create_septa(struct sim_bursts *bursts, struct sim_node *node)
     for (unsigned i = 0; i < bursts->septum_count; i++) {
         char name[24], spec[48];
         snprintf(name, sizeof name, "burst-%u", i);
-        snprintf(spec, sizeof spec, "kind=durable hyphae=%u replicas=1", i % 4 ? 1 : 2);
+        snprintf(spec, sizeof spec, "kind=durable hyphae=%u replicas=1", i % 4 ? 1 : 3);
         sim_create_septum(&bursts->septa[i].septum, node->core, name, spec);
     }
 }
@@ -324,11 +356,12 @@ static void send_burst(void *data)
         &bursts->septa[random_below(bursts, 1 + random_below(bursts, bursts->septum_count))];
     if (!owner->septum.id) return;
     if (!owner->watch) open_watch(owner, node);
-    switch (random_below(bursts, 8)) {
+    switch (random_below(bursts, 9)) {
     case 0: submit_commands(owner, node); break;
     case 1: publish_later(owner, node); break;
     case 2: scan_keys(owner, node); break;
     case 3: send_batch(begin_call(owner, node, 0, KEYS), MYCO_CHANGE_GET, on_batch_read); break;
+    case 4: publish_now(node); break;
     default: write_keys(owner, node);
     }
 }
@@ -342,6 +375,8 @@ static bool find_work(const struct sim_node *node, struct myco_err *work_err)
         if (world->nodes[i].core) ids[work.reachable_count++] = world->nodes[i].identity.id;
     myco_core_find_work(node->core, &work);
     if (!work.busy.code && work.delay_ms == 0) CORE_WORK_IN_PROGRESS(&work, "an item stays due");
+    if (world->bursts->undelivered_messages[node->host])
+        CORE_WORK_IN_PROGRESS(&work, "its subscribers have missed or repeated messages");
     *work_err = work.busy;
     return work.busy.code != 0;
 }
@@ -402,6 +437,7 @@ static void report_bursts(struct sim_world *world, FILE *file)
 }
 
 const struct sim_actor_hooks sim_bursts_actor = {.open = open_bursts,
+    .node_up = on_node_up,
     .node_down = on_node_down,
     .start = start_bursts,
     .stop = stop_bursts,

@@ -18,7 +18,7 @@ static const struct {
 } ranges[MYCO_LIMIT_COUNT] = {
     RANGE(SEND_QUEUE_BYTES, 512, 4096, ""),
     RANGE(GOSSIP_DATAGRAM_BYTES, 300, 400, ""),
-    RANGE(RELAY_WINDOW_BYTES, 128, 1024, "partial-partition"),
+    RANGE(RELAY_WINDOW_BYTES, 128, 512, "partial-partition"),
     RANGE(PENDING_COMMANDS, 4, 8, ""),
     RANGE(SHARDS_PER_COMMAND, 1, 3, "crash"),
     RANGE(PLACED_SHARDS_PER_ROUND, 1, 64, ""),
@@ -33,6 +33,7 @@ static const struct {
     RANGE(JOURNAL_BATCH_BYTES, 64, 1024, ""),
     RANGE(JOURNAL_SNAPSHOT_JOBS, 1, 2, ""),
     RANGE(UNCOMMITTED_BYTES, 3000, 6000, ""), /* Some requests need room for several records. */
+    RANGE(RETAINED_LOG_BYTES, 4096, 32768, ""),
     RANGE(REPLICATION_WINDOW_BYTES, 256, 2048, ""),
     RANGE(REPLICATION_WINDOW_RECORDS, 1, 4, ""),
     RANGE(REPLICATION_WINDOW_MESSAGES, 1, 3, ""),
@@ -45,16 +46,17 @@ static const struct {
     RANGE(BATCH_REPLY_BYTES, 1, 16, ""),
     RANGE(SCAN_REPLY_BYTES, 1, 128, ""),
     RANGE(SCAN_PAGE_BYTES, 1, 128, ""),
-    RANGE(SINGLE_STEP_SCAN_KEYS, 1, 4, ""),
+    RANGE(SINGLE_STEP_SCAN_KEYS, 1, 4, "scans"),
     RANGE(SCAN_KEYS_PER_STEP, 1, 8, ""),
-    RANGE(WAITING_SCANS, 1, 2, ""),
+    RANGE(WAITING_SCANS, 1, 1, "scans"),
     RANGE(WATCH_PAGE_EVENTS, 1, 3, ""),
+    RANGE(WATCH_POLLS_PER_SEPTUM, 1, 1, ""),
     RANGE(RESHARD_SCANS, 1, 1, "reshard"),
-    RANGE(RESHARD_REQUESTS, 1, 2, "reshard"),
+    RANGE(RESHARD_REQUESTS, 1, 1, "reshard"),
     RANGE(RESHARD_BUCKETS_PER_BATCH, 1, 2, "reshard"),
     RANGE(BUS_DELIVERIES_PER_STEP, 1, 2, ""),
-    RANGE(BUS_CREDIT_BYTES, 64, 512, "pubsub"),
-    RANGE(BUS_INTEREST_MESSAGE_BYTES, 1, 32, "pubsub"),
+    RANGE(BUS_CREDIT_BYTES, 64, 512, ""),
+    RANGE(BUS_INTEREST_MESSAGE_BYTES, 1, 16, ""),
     RANGE(OUTBOX_DELIVERY_BYTES, 1, 128, "outbox"),
     RANGE(DUE_ITEMS_PER_STEP, 1, 2, "jobs"),
     RANGE(DUE_INDEX_BUCKETS_PER_STEP, 1, 1, "jobs"),
@@ -67,11 +69,11 @@ static const struct {
     RANGE(RETENTION_DROPS_PER_RECORD, 1, 4, "stream-buffer"),
     RANGE(SEALED_EVICTIONS_PER_STEP, 1, 8, "consumer-groups"),
     RANGE(UNWRITTEN_SEGMENTS, 1, 2, "stream-buffer"),
-    RANGE(SEGMENT_CACHE_BYTES, 1, 16384, "consumer-groups"),
+    RANGE(SEGMENT_CACHE_BYTES, 12000, 24000, "consumer-groups"), /* A read needs two parts. */
     RANGE(SEGMENT_FILE_READS, 1, 1, "consumer-groups"),
     RANGE(SEGMENT_READS_FOR_PEERS, 1, 1, "segment-damage"),
     RANGE(SEGMENT_UPLOADS, 1, 1, "offloading"),
-    RANGE(WRITES_AWAITING_UPLOAD, 1, 2, "level-object"),
+    RANGE(WRITES_AWAITING_UPLOAD, 1, 1, "level-object"),
     RANGE(QUEUED_UPLOAD_REPORTS, 1, 1, "backup"),
     RANGE(MANIFEST_DELTAS, 1, 3, "backup"),
     RANGE(BACKUP_PIECE_BYTES, 64, 512, "restore"),
@@ -96,7 +98,9 @@ void sim_small_limits_draw(const struct sim_options *options)
         MYCO_ASSERT(ranges[i].name != NULL);
         unsigned draw =
             sim_choose_below(options, ranges[i].name, 100 * (ranges[i].max - ranges[i].min + 1));
-        if (draw % 100 < percent) myco_small_limits[i].value = ranges[i].min + draw / 100;
+        /* Few runs have the features for some limits, so those are small more often. */
+        if (draw % 100 < (*ranges[i].features ? 80 : percent))
+            myco_small_limits[i].value = ranges[i].min + draw / 100;
     }
 }
 

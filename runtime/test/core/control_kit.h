@@ -17,6 +17,7 @@ enum log_mode { LOG_EVERYTHING, LOG_NOTHING, LOG_ABSENT, LOG_MODE_COUNT };
 /* A node reads its settings each time it starts. */
 struct cluster_node {
     struct myco_core_options options;
+    bool is_client;
     enum store_choice store;
     struct myco_store_keys store_keys;
     struct myco_core *core; /* NULL while the node is down. */
@@ -192,6 +193,7 @@ static inline int open_core(unsigned host, struct myco_core **core, struct myco_
     options.disk = myco_sim_disk(cluster.sim, host);
     int rc = myco_identity_load(options.disk, options.env, options.cluster, &identity, err);
     if (rc) return rc;
+    if (node->is_client) identity = myco_identity_of_new_client(options.env, options.cluster);
     options.store = open_store(host);
     if (options.store)
         options.store_config_hash =

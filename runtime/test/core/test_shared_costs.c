@@ -1,0 +1,312 @@
+/* Idle septa, watches and client nodes share a node's resources, instead of each taking its own. */
+#include "base/internal_limits.h"
+#include "control_kit.h"
+#include "core/client/client_internal.h"
+#include "core/client/op.h"
+#include "core/reshard/reshard.h"
+#include "core/shards/replicas.h"
+#include "platform/memory.h"
+#include "route/route.h"
+#include "store/shard_log_holds.h"
+#include "stream/pubsub/bus.h"
+
+#define MIB (UINT64_C(1) << 20)
+#define WATCHERS                                                                                   \
+    1100 /* With a poll for each of 64 shards, they would exceed the operations' limit. */
+#define SHARDS  64
+#define CLIENTS 12
+
+/* ── Log records ── */
+
+/* Returns the bytes that the logs of a septum retain on n0, or those of all septa if it is 0. */
+static uint64_t retained_bytes(uint64_t septum)
+{
+    uint64_t bytes = 0;
+    MYCO_MAP_EACH (struct core_replica, replica, &core_of(0)->replicas)
+        if (!septum || replica->septum == septum) bytes += myco_shard_retained_size(replica->shard);
+    return bytes;
+}
+
+static uint64_t used_memory;
+
+static bool measure_memory(uint64_t limit, struct myco_memory_usage *usage)
+{
+    *usage = (struct myco_memory_usage){used_memory, limit, "--memory"};
+    return true;
+}
+
+static void trim_nothing(void)
+{
+}
+
+static void test_log_budget(void)
+{
+    const uint64_t budget = 2 * MIB, checked_every = budget / 8;
+    uint64_t septa[4];
+    cluster_create(1, 1, NO_STORE);
+    cluster.nodes[0].options.memory_max = 32 * budget;
+    cluster.nodes[0].options.measure_memory = measure_memory;
+    cluster.nodes[0].options.trim_memory = trim_nothing;
+    used_memory = 20 * MIB;
+    start_node(0);
+    await_ready();
+    for (unsigned i = 0; i < 4; i++) {
+        septa[i] = create_septum(name_of(i), "kind=durable shards=4");
+        put_keys(0, septa[i], 0, 64, 16384);
+        run_for(i < 3 ? 100 : 20000);
+    }
+    ok(retained_bytes(0) <= budget + checked_every, "the logs of all septa share one budget");
+    ok(retained_bytes(0) >= budget / 4, "and use it");
+    put_keys(0, septa[0], 0, 128, 16384);
+    run_for(100);
+    ok(retained_bytes(septa[0]) > MIB * 3 / 4, "idle septa yield it to one that is being written");
+    kill_node(0);
+    start_node(0);
+    ok(retained_bytes(0) <= budget + checked_every, "the replay of the journal keeps to it");
+    await_ready();
+    used_memory = 50 * MIB;
+    run_for(2000);
+    ok(retained_bytes(0) <= budget / 8, "it shrinks when the node is short of memory");
+    cluster_stop();
+}
+
+/* ── Watches ── */
+
+static struct watcher {
+    struct core_watch *watch;
+    unsigned events, gaps;
+    int end_status;
+    bool is_ready, pauses;
+} watchers[WATCHERS];
+
+static bool on_page(const struct myco_watch_page *page, void *data)
+{
+    struct watcher *watcher = data;
+    watcher->events += (unsigned)page->count;
+    watcher->gaps += page->status == MYCO_ECOMPACTED;
+    watcher->is_ready |= page->ready;
+    if (page->status && page->status != MYCO_ECOMPACTED) watcher->end_status = page->status;
+    return !watcher->pauses;
+}
+
+/* Watcher N has the prefix that only the key k(N + 10000) has. */
+static void open_watcher(unsigned host, uint64_t septum, unsigned number, struct myco_slice token)
+{
+    watchers[number] = (struct watcher){myco_core_watch(
+        core_of(host), septum, key_of(10000 + number), token, on_page, &watchers[number], NULL)};
+}
+
+static void put_watched_keys(uint64_t septum, unsigned first, unsigned end)
+{
+    put_keys(0, septum, 10000 + first, 10000 + end, 1);
+    run_for(100);
+}
+
+static unsigned operation_count(unsigned host)
+{
+    unsigned count = 0;
+    MYCO_LIST_EACH (link, &core_of(host)->client->pending_ops) count++;
+    return count;
+}
+
+/* Returns whether the first `count` watchers have had `events` events, and all others none. */
+static bool have_events(unsigned count, unsigned events)
+{
+    for (unsigned i = 0; i < WATCHERS; i++)
+        if (watchers[i].events != (i < count ? events : 0) || watchers[i].gaps ||
+            watchers[i].end_status || !watchers[i].is_ready) {
+            note("watcher %u has %u events and %u gaps", i, watchers[i].events, watchers[i].gaps);
+            return false;
+        }
+    return true;
+}
+
+static bool has_resharded(void *unused)
+{
+    (void)unused;
+    const struct myco_septum_record *septum = septum_named(1, "rows");
+    return septum->reshard_count && !septum->reshard;
+}
+
+static void test_many_watches(void)
+{
+    struct myco_buf token = {0};
+    cluster_start(3, 3, NO_STORE);
+    uint64_t septum = create_septum("rows", "kind=durable shards=64 replicas=1");
+    put_watched_keys(septum, 0, 50);
+    for (unsigned i = 0; i < WATCHERS; i++) open_watcher(1, septum, i, myco_str(""));
+    ok(operation_count(1) <= MYCO_DEFAULT_LIMIT_WATCH_POLLS_PER_SEPTUM + 2 * SHARDS,
+        "watches that start together share their first polls");
+    run_for(11000);
+    ok(have_events(0, 0), "all become ready, without earlier changes");
+    is_int(operation_count(1), SHARDS, "idle watches share one poll for each shard");
+    put_watched_keys(septum, 0, 50);
+    ok(have_events(50, 1), "a change reaches only the watches of its key");
+    is_int(operation_count(1), SHARDS, "which are then idle again");
+
+    watchers[0].pauses = true;
+    put_watched_keys(septum, 0, 50);
+    put_watched_keys(septum, 0, 50);
+    for (unsigned i = 0; i < 4; i++) put_keys(0, septum, 10000, 10001, 200000);
+    run_for(3000);
+    watchers[0].pauses = false;
+    myco_core_watch_resume(watchers[0].watch);
+    run_for(100);
+    watchers[0].events -= 4;
+    ok(have_events(50, 3), "the primary holds the changes for a watch that is paused");
+
+    myco_core_watch_token(watchers[1].watch, &token);
+    myco_core_unwatch(watchers[1].watch);
+    put_watched_keys(septum, 0, 50);
+    open_watcher(1, septum, 1, myco_buf_as_slice(&token));
+    watchers[1].events = 3;
+    run_for(100);
+    ok(have_events(50, 4), "the token of an idle watch resumes it");
+
+    kill_node(2);
+    run_for(3000);
+    put_watched_keys(septum, 0, 50);
+    ok(have_events(50, 5), "they continue after a failover");
+    core_reshard_start(core_of(0), "rows", 8, false, 0, core_ignore_result, NULL);
+    put_watched_keys(septum, 0, 50);
+    run_until(has_resharded, NULL, "the resharding");
+    put_watched_keys(septum, 0, 50);
+    ok(have_events(50, 7), "and after a resharding");
+    run_for(11000);
+    is_int(operation_count(1), 8, "where they share polls again");
+
+    delete_septum(0, "rows");
+    run_for(1000);
+    unsigned closed_count = 0;
+    for (unsigned i = 0; i < WATCHERS; i++) closed_count += watchers[i].end_status == MYCO_ECLOSED;
+    is_int(closed_count, WATCHERS, "the deletion of the septum ends all of them");
+    myco_buf_free(&token);
+    cluster_stop();
+}
+
+static void test_gap_for_idle_watches(void)
+{
+    cluster_start(3, 3, NO_STORE);
+    uint64_t septum = create_septum("rows", "kind=cache shards=8 replicas=0");
+    for (unsigned i = 0; i < WATCHERS; i++) open_watcher(1, septum, i, myco_str(""));
+    run_for(11000);
+    kill_node(2);
+    run_for(3000);
+    put_watched_keys(septum, 0, 50);
+    unsigned informed_count = 0;
+    for (unsigned i = 0; i < WATCHERS; i++)
+        informed_count += watchers[i].gaps && watchers[i].events == (i < 50);
+    is_int(informed_count, WATCHERS, "idle watches learn that a shard was lost, and continue");
+    cluster_stop();
+}
+
+/* The scout of each septum, or the polls of a few watches, can add up to the limit. */
+static void test_polls_leave_room(void)
+{
+#ifdef MYCO_LIMITS_ARE_VARIABLE
+    cluster_start(3, 3, NO_STORE);
+    uint64_t septum = create_septum("rows", "kind=durable shards=12 replicas=1");
+    myco_small_limits[MYCO_LIMIT_ID_OPERATIONS].value = 4;
+    open_watcher(1, septum, 0, myco_str(""));
+    run_for(100);
+    struct reply reply = {0};
+    myco_core_put(core_of(1), septum, key_of(0), zeros(1), NULL, on_reply, &reply);
+    is_int(await(&reply), 0, "waiting polls do not count towards the limit of operations");
+    myco_small_limits[MYCO_LIMIT_ID_OPERATIONS].value = 0;
+    cluster_stop();
+#endif
+}
+
+/* ── Client nodes ── */
+
+static unsigned links_between_clients(unsigned member_count)
+{
+    unsigned count = 0;
+    for (unsigned host = member_count; host < cluster.count; host++) {
+        uint32_t cursor = 0;
+        for (uint64_t id; (id = myco_route_next_linked_peer(core_of(host)->route, &cursor));)
+            count += host_of(id) > host;
+    }
+    return count;
+}
+
+static void count_message(const struct myco_msg *msg, void *count)
+{
+    (void)msg;
+    ++*(unsigned *)count;
+}
+
+static void subscribe(unsigned host, const char *subject, unsigned *count)
+{
+    struct myco_bus_sub *sub;
+    if (myco_bus_subscribe(
+            core_of(host)->bus, myco_str(subject), myco_str(""), count_message, count, &sub, NULL))
+        bail_out("cannot subscribe");
+}
+
+static void publish(unsigned host, const char *subject)
+{
+    if (myco_bus_publish(
+            core_of(host)->bus, myco_str(subject), myco_str("x"), myco_str(""), NULL, NULL))
+        bail_out("cannot publish");
+}
+
+static bool delay_subscriptions(
+    unsigned host, uint64_t peer, uint8_t type, struct myco_slice payload)
+{
+    (void)peer, (void)payload;
+    return host != cluster.count - 1 || type != MYCO_MESSAGE_INTEREST;
+}
+
+static void test_client_links(unsigned member_count)
+{
+    unsigned last = member_count + CLIENTS - 1, to_all = 0, to_one = 0;
+    cluster_start(last + 1, member_count, NO_STORE);
+    for (unsigned host = member_count; host <= last; host++) {
+        cluster.nodes[host].is_client = true;
+        start_node(host);
+        await_ready();
+        if (host < last) subscribe(host, "all", &to_all);
+    }
+    publish(last, "all");
+    run_for(10000);
+    is_int(to_all, CLIENTS - 1, "a new client node reaches all subscribers as soon as it is ready");
+    is_int(links_between_clients(member_count), 0, "idle client nodes have no links to each other");
+    subscribe(last - 1, "one", &to_one);
+    run_for(1000);
+    for (unsigned i = 0; i < 100; i++) {
+        publish(last, "one");
+        run_for(100);
+    }
+    is_int(links_between_clients(member_count), 1, "two of them connect while they have traffic");
+    run_for(10000);
+    is_int(links_between_clients(member_count), 0, "and disconnect afterwards");
+    is_int(to_one, 100, "no message is lost meanwhile");
+
+    kill_node(last);
+    cluster.accepts = delay_subscriptions;
+    run_for(5000);
+    start_node(last);
+    run_for(700);
+    ok(!myco_core_is_ready(core_of(last)), "a client node waits for the members' subscriptions");
+    await_ready();
+    cluster.accepts = NULL;
+
+    for (unsigned host = 0; host < member_count; host++) kill_node(host);
+    run_for(15000);
+    publish(last - 2, "one");
+    run_for(100);
+    is_int(to_one, 101, "without any member, they reach each other directly");
+    cluster_stop();
+}
+
+int main(void)
+{
+    test_log_budget();
+    test_many_watches();
+    test_gap_for_idle_watches();
+    test_polls_leave_room();
+    test_client_links(1);
+    test_client_links(3);
+    return plan_done();
+}

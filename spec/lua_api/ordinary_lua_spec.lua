@@ -8,7 +8,7 @@ describe("the API", function()
 
   setup(function()
     folder = helper.new_folder()
-    node = helper.open_node(folder, { lease = "30s", nap = false })
+    node = helper.open_node(folder, { lease = "30s", no_nap = true })
     septum = assert(node.mycel:septum("keys", { kind = "durable", hyphae = 1 }))
     stream = assert(node.cytoplasm:stream("events", { subjects = { "stored" } }))
   end)

@@ -8,7 +8,7 @@ describe("the API", function()
 
   setup(function()
     folder = helper.new_folder()
-    node = helper.open_node(folder, { lease = "30s", no_nap = true })
+    node = helper.open_node(folder)
     septum = assert(node.mycel:septum("keys", { kind = "durable", hyphae = 1 }))
     stream = assert(node.cytoplasm:stream("events", { subjects = { "stored" } }))
   end)
@@ -50,7 +50,10 @@ describe("the API", function()
 
   it("reads local keys in a callback of gsub, however many", function()
     assert(septum:put("k", "v"))
-    assert.equal(("v"):rep(500), (("k"):rep(500):gsub(".", function(key) return (septum:get(key)) end)))
+    local function get(key) return (septum:get(key)) end
+    helper.wait_until("a valid lease, which local reads need", 20, function()
+      return septum:get "k" and select(2, pcall(string.gsub, ("k"):rep(500), ".", get)) == ("v"):rep(500)
+    end)
   end)
 
   it("stores the entries of a table with __pairs", function()

@@ -55,7 +55,6 @@
     X(FIRINGS, 1024)                   /* Unconfirmed publishes of due items. */                   \
     X(JOB_ANNOUNCEMENTS_PER_STEP, 256) /* Messages to workers, per shard. */                       \
     X(FETCH_BYTES, 256 << 10)          /* A page of stream messages ends at this size. */          \
-    X(PARKED_FETCHES, 16384)           /* Per partition. */                                        \
     X(REBUILD_READS_PER_STEP, 4096)    /* Buckets or messages of a partition. */                   \
     X(RETENTION_DROPS_PER_PASS, 16384)                                                             \
     X(RETENTION_DROPS_PER_RECORD, 512)                                                             \

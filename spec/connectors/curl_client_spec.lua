@@ -133,6 +133,7 @@ describe("the libcurl client", function()
       proxy = false, ca = tls.ca, certificate = folder .. "/shop/node.pem", key = folder .. "/shop/node.key",
     })
     assert.equal("SUCCESS", assert(known:request { url = url }).body)
+    assert.equal("EDENIED", select(3, client:request { url = url }), "a connection is not shared with other CAs")
     assert.equal("NONE",
       assert(known:request { url = url .. "/to?url=https://localhost:" .. tls.ports.second, follow = true }).body)
     assert.matches("not encrypted", (select(2, known:request { url = url .. "/to?url=" .. server.url, follow = true })))

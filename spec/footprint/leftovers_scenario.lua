@@ -2,7 +2,6 @@
 
 local clusters <const> = require "spec.footprint.cluster"
 local deletion <const> = require "spec.footprint.deletion"
-local known_failures <const> = require("spec.support.known_failures").of "footprint"
 local probe <const> = require "spec.footprint.probe_api"
 local program <const> = require "spec.footprint.program"
 local task <const> = require "mycorrizal.task"
@@ -30,7 +29,7 @@ local STORE_SECONDS <const> = 25 * 60 -- The store's objects are deleted ten min
 -- file of the backup is reused up to a fixed size.
 local MEMORY_AT_REST <const>, STORE_AT_REST <const> = 8 * MIB, 4 * MIB
 local FILES_AT_REST <const> = { journal = 80 * MIB, spool = 64 * MIB, disk = 4 * MIB }
-local LOG_BYTES_PER_SEPTUM <const> = known_failures["log-in-memory"] and 16 * MIB or 0
+local LOG_BUDGET <const> = 32 * MIB -- For each node, as docs/memory.md states.
 
 local Run <const> = {}
 Run.__index = Run
@@ -59,7 +58,7 @@ function Run:added_memory()
 end
 
 function Run:log_allowance()
-  return #self.cluster.nodes * #assert(self.cluster.nodes[1].mycel:septa()) * LOG_BYTES_PER_SEPTUM
+  return #self.cluster.nodes * LOG_BUDGET
 end
 
 -- The formula of docs/memory.md, which holds within 25 %. The metric counts the keys of primaries only.

@@ -523,6 +523,7 @@ static int read_resume_token(struct core_watch *watch, struct myco_slice token)
 
 void myco_core_watch_token(const struct core_watch *watch, struct myco_buf *out)
 {
+    myco_buf_reserve(out, 13 + sizeof(struct core_shard_position) * watch->shard_count);
     myco_buf_u8(out, TOKEN_VERSION);
     myco_buf_u64(out, watch->septum);
     myco_buf_u32(out, watch->shard_count);

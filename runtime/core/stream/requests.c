@@ -3,7 +3,6 @@
  * queued for a consumer, and a slow one does not block the others. */
 #include <string.h>
 
-#include "base/internal_limits.h"
 #include "core/shards/active_replicas.h"
 #include "core/stream/append_order.h"
 #include "core/stream/delete_and_purge.h"
@@ -11,6 +10,7 @@
 #include "core/stream/segments.h"
 #include "stream/consumer_group.h"
 
+#define PARKED_REQUESTS_MAX 16384u /* Per partition. */
 /* A fetch waits at least this long for a segment to load, even if it asked not to wait. */
 #define READ_GRACE_MS 200
 
@@ -196,16 +196,10 @@ void core_partition_schedule_pending_work(struct core_partition *partition)
     myco_defer(core->env, &core->streams->deferred_run, run_scheduled_partitions, core);
 }
 
-/* Requests that wait for a commit have as much room again, so idle fetches cannot displace them. */
-static bool is_full(const struct core_partition *partition, bool awaits_commit)
-{
-    return MYCO_AT_LIMIT(PARKED_FETCHES, partition->parked_count / (awaits_commit ? 2 : 1));
-}
-
 static int park_request(struct core_partition *partition, const struct core_token *token,
     struct core_parked_request *prototype, uint32_t wait_ms)
 {
-    if (is_full(partition, prototype->group && !prototype->max_count)) return MYCO_EFULL;
+    if (partition->parked_count >= PARKED_REQUESTS_MAX) return MYCO_EFULL;
     struct myco_slice filter = prototype->query.filter;
     struct core_parked_request *request = myco_alloc(sizeof *request + filter.size);
     *request = *prototype;
@@ -354,7 +348,7 @@ static int serve_seek(
     if (!myco_read_done(in)) return MYCO_EPROTO;
     int rc = core_group_open(partition, name, NULL, 0, &request.group);
     if (rc) return rc;
-    if (is_full(partition, true)) return MYCO_EFULL;
+    if (partition->parked_count >= PARKED_REQUESTS_MAX) return MYCO_EFULL;
     rc = core_group_seek(request.group, offset, &token->write_id);
     if (rc) return rc;
     request.awaited_change = myco_group_change_count(request.group->state);

@@ -63,7 +63,6 @@ static const struct {
     RANGE(FIRINGS, 1, 2, "jobs"),
     RANGE(JOB_ANNOUNCEMENTS_PER_STEP, 1, 1, "jobs"),
     RANGE(FETCH_BYTES, 128, 1024, "stream-buffer"),
-    RANGE(PARKED_FETCHES, 2, 4, "consumer-groups"),
     RANGE(REBUILD_READS_PER_STEP, 1, 8, "consumer-groups"),
     RANGE(RETENTION_DROPS_PER_PASS, 4, 16, "stream-buffer"),
     RANGE(RETENTION_DROPS_PER_RECORD, 1, 4, "stream-buffer"),

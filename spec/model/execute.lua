@@ -10,7 +10,7 @@ local uv <const> = require "luv"
 local M <const> = {}
 
 -- No call waits for more than a minute, so a driver that prints nothing for longer hangs.
-local SILENCE_LIMIT_S <const> = 75
+local SILENCE_LIMIT_S <const> = 100
 local LOG_TAIL_SIZE <const> = 3000
 
 local function command_of(binding, path)

@@ -10,6 +10,7 @@
 
 #define ACTORS_MAX      8
 #define STORES_MAX      256
+#define BUSY_HOST_MS    15
 #define STALL_MS        500
 #define UNKNOWN_VERSION (UINT64_C(1) << 40)
 #define SKIPPED         1 /* The status of a line whose handle is not open. */
@@ -176,6 +177,16 @@ bool borrow(struct call *owner)
     return is_open;
 }
 
+/* A host with a callback queue closes handles on that queue's thread, which may be busy. */
+static void close_on_queue_thread(const struct myco_result *result, void *data)
+{
+    (void)result;
+    struct call *closer = data;
+    sleep_ms(BUSY_HOST_MS);
+    choose_form(closer);
+    closer->target->close(closer);
+}
+
 void give_back(struct call *owner)
 {
     lock();
@@ -184,6 +195,9 @@ void give_back(struct call *owner)
     unlock();
     if (!closer) return;
     choose_form(closer);
+    if (driver.queue && closer->may_block && closer->form % 2 == 0 &&
+        myco_access_version_async(owner->node, close_on_queue_thread, closer) == 0)
+        return;
     owner->close(closer);
 }
 

@@ -199,7 +199,7 @@ function M.generate(options)
     handles = {},
     program = { inventory = { septa = {}, streams = {}, queues = {}, schedules = {}, writers = {} } },
   }, Generator)
-  g.inventory = g.program.inventory
+  g.inventory, g.is_wide = g.program.inventory, options.is_wide
   local features <const>, steps <const> = choose_features(g, options)
   local operations <const> = operators.start_cluster(g, options)
   run_hooks(g, FEATURES, "setup")
@@ -216,7 +216,7 @@ function M.generate(options)
   for _, handle in ipairs(g:open_handles()) do
     g:close(handle)
   end
-  if not g.is_sequential then obstacles.add(g, options.is_wide) end
+  if not g.is_sequential then obstacles.add(g) end
   return g.program
 end
 

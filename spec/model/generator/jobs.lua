@@ -111,9 +111,10 @@ function M.occupy(g)
   for node = 1, 3 do
     g.node = node
     if g:chance(70) then work(g, queue) end
-    local args <const> = M.job_args(g)
-    args.queue, args.job, args.delay, args.at = queue, g:value("j", g:pick { "o", "N" }), nil, nil
-    g:add("push", args)
+    g:add("push", {
+      queue = queue, job = g:value("j", g:pick { "o", "N", "N" }), job_key = g:maybe(30, "k1"), backoff = 20,
+      job_timeout = g.has_faults and 400,
+    })
   end
 end
 

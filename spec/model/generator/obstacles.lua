@@ -43,7 +43,7 @@ end
 function OBSTACLES.outbox(g)
   fill_stream(g)
   send_through_outbox(g)
-  if g:chance(50) then g:add("stream_delete", { name = "clogged" }) end
+  if g.is_wide or g:chance(50) then g:add("stream_delete", { name = "clogged" }) end
   return "clogged", function() g:add("discard_outbox", { septum = "d1", target = "clogged" }) end
 end
 
@@ -82,9 +82,9 @@ for name in pairs(OBSTACLES) do
 end
 table.sort(NAMES)
 
-function M.add(g, is_wide)
+function M.add(g)
   g.node = g:between(1, 3)
-  local name <const> = is_wide and "outbox" or g:maybe(60, table.unpack(NAMES))
+  local name <const> = g.is_wide and "outbox" or g:maybe(60, table.unpack(NAMES))
   local word, remove_obstacle
   if name then
     word, remove_obstacle = OBSTACLES[name](g)

@@ -181,9 +181,8 @@ local function fetch(g)
   g:use(handle, "fetch", { count = g:between(1, 5), wait = nowait and 200 or g:maybe_racy(50, 20), nowait = nowait })
   if not nowait then return end
   local stream <const> = handle.args.stream
-  if g:chance(60) then
-    g:add("stream_publish", { stream = stream, subject = names.SUBJECTS_BY_STREAM[stream][1], value = g:value "m" })
-  end
+  local subject <const> = names.SUBJECTS_BY_STREAM[stream][1]
+  g:add("stream_publish", { stream = stream, subject = subject, value = g:value "m", nowait = g:maybe(70) })
   if g:chance(60) then g:close(handle) end
 end
 

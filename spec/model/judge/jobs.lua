@@ -126,7 +126,7 @@ local function check_successor(model, job)
     model.report("job-successor", first.worker, "%s began while its predecessor was running", job.value)
   end
   for _, attempt in ipairs(parent.job.attempts) do
-    if attempt.number > parent.number and attempt.start < job.start then
+    if attempt.number > parent.number and attempt.start < model:reconnected(parent.worker.node, job.start) then
       return model.report(
         "successor-of-expired-attempt",
         parent.worker,

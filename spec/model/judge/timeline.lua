@@ -71,6 +71,18 @@ function Model:stop_of(call) return call.node and self.stops[call.node .. "/" ..
 
 function Model:node_stopping(call) return (self:stop_of(call) or { start = NEVER }).start end
 
+--- Returns the first instant, from the given one on, at which a node may be able to reach another.
+function Model:reconnected(node, instant)
+  local is_isolated = false
+  for call in self:calls "cut heal" do
+    if call.node == node and not call.args.peer then
+      if is_isolated and call.start > instant then return call.start end
+      is_isolated = call.verb == "cut" and call.finish < instant
+    end
+  end
+  return instant
+end
+
 --- Returns the instant until which a handle is certainly open.
 function Model:closing(handle)
   return math.min(self:node_stopping(handle), (self.closes[handle.id] or { start = NEVER }).start)

@@ -87,6 +87,10 @@ local function check_watch_events(model, watch, by_key)
   return not may_lose_writes and { last = last_versions, delivered = delivered, deletions = deletions }
 end
 
+local function is_deleted(model, septum, instant)
+  return model:find("septum_delete", function(call) return call.args.name == septum and call.start < instant end)
+end
+
 -- Returns the instant from which the watch must see all changes, or nil if it has reported a gap or has ended.
 local function watch_start(model, watch)
   local start
@@ -95,6 +99,7 @@ local function watch_start(model, watch)
       local previous <const> = event.resumed and model.history.by_id[tonumber(watch.args.resume)]
       start = math.min(event.index, previous and model:closed(previous) or event.index)
     elseif not event.key and event.index < model:closing(watch) then
+      if event.kind == "end" and is_deleted(model, watch.args.septum, event.index) then return start end
       -- A resumed watch can find that its token is too old, since a new replica has no earlier changes.
       if
         event.kind == "end" or model:is_calm(event.index) and (not watch.args.resume or model:is_still(event.index))

@@ -120,7 +120,7 @@ static bool has_work(struct myco_raft_log *log)
     if (log->failed != 0) return !log->failure_reported;
     return log->batch_count > 0 || log->install.needs_restore || can_apply(log) ||
            has_unreported_change(log) || log->tail.snapshot.complete || log->tail.is_push_due ||
-           myco__tail_next_entry(log) != NULL ||
+           myco__tail_next_entry(log) != NULL || myco__raft_is_snapshot_due(log) ||
            (!log->is_leadership_established && is_barrier_applied(log));
 }
 

@@ -511,6 +511,7 @@ bool myco__raft_is_snapshot_damaged(const struct myco_raft_log *log);
 /* Appends a snapshot file with the owner's state to `out`, and sets `out->failed` on failure. */
 void myco__raft_snapshot_encode_state(struct myco_raft_log *log, uint64_t index, uint64_t term,
     const struct myco__raft_config *config, struct myco_buf *out);
+bool myco__raft_is_snapshot_due(const struct myco_raft_log *log);
 void myco__raft_snapshot_if_due(struct myco_raft_log *log);
 void myco__raft_snapshot_send(struct myco_raft_log *log, uint64_t to, uint64_t index);
 /* Starts to install the snapshot in `update`, whose content is in log->install.bytes. */

@@ -197,7 +197,8 @@ static const char *read_record(
     return NULL;
 }
 
-/* Returns whether the last segment is known to have been synced beyond its intact records. */
+/* Returns whether the last segment is known to have been synced beyond its intact records, by the
+ * meta file or because a later write has begun. */
 static bool was_synced_beyond(
     const struct myco_raft_log *log, uint64_t sequence, struct myco_slice bytes, size_t end)
 {
@@ -206,8 +207,8 @@ static bool was_synced_beyond(
     if (meta->segment > sequence || (meta->segment == sequence && meta->synced_size > end))
         return true;
     for (size_t offset = end + 1; offset < bytes.size; offset++)
-        if (read_header_at(bytes, offset, &later) && later.synced_size > end &&
-            later.synced_size <= offset && later.index > myco__raft_cache_last(&log->cache))
+        if (read_header_at(bytes, offset, &later) && later.synced_size == offset &&
+            later.index > myco__raft_cache_last(&log->cache))
             return true;
     return false;
 }

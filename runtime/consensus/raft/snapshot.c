@@ -91,7 +91,7 @@ void myco_raft_log_request_snapshot(struct myco_raft_log *log, uint64_t index)
     log->snapshot.requested_index = index;
 }
 
-static bool is_snapshot_due(const struct myco_raft_log *log)
+bool myco__raft_is_snapshot_due(const struct myco_raft_log *log)
 {
     if (log->failed != 0 || log->snapshot.in_progress || log->install.active ||
         log->install.needs_restore)
@@ -103,6 +103,8 @@ static bool is_snapshot_due(const struct myco_raft_log *log)
     /* Take no snapshot while committed entries are still being written to this node's disk, because
      * libraft would mistake the snapshot for the end of the log. */
     if (log->applied > log->raft.last_stored) return false;
+    if (log->applied != log->snapshot.index && !myco__raft_cache_at(&log->cache, log->applied))
+        return false;
     if (myco__raft_is_snapshot_damaged(log)) return true;
     if (log->applied == log->snapshot.index) return false;
     if (log->snapshot.requested_index > log->snapshot.index) return true;
@@ -125,8 +127,8 @@ void myco__raft_snapshot_encode_state(struct myco_raft_log *log, uint64_t index,
 
 void myco__raft_snapshot_if_due(struct myco_raft_log *log)
 {
+    if (!myco__raft_is_snapshot_due(log)) return;
     const struct myco__raft_entry *last = myco__raft_cache_at(&log->cache, log->applied);
-    if ((last == NULL && log->applied != log->snapshot.index) || !is_snapshot_due(log)) return;
     struct myco__raft_io *io = myco__raft_io_new(log, on_snapshot_written);
     uint64_t term = last != NULL ? last->term : log->snapshot.term;
     io->index = log->applied;

@@ -304,8 +304,10 @@ static void test_tail_marker(void)
         err.message);
     world.fault = NULL;
     marker->bytes.data[20] ^= 1;
-    ok(world_start(&world, TAILER, &err) == MYCO_ECORRUPT && strstr(err.message, "consensus/tail"),
-        "%s", err.message);
+    ok(world_start(&world, TAILER, &err) == 0 && !myco_raft_log_is_empty(tailer->log),
+        "a corrupt marker still records the membership");
+    world_announce_leader(&world);
+    ok(world_commit(&world, 3), "and the node follows the log again");
     finish();
 }
 

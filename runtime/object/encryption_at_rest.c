@@ -217,13 +217,21 @@ static void reply_with_range(struct get_request *request, struct myco_buf *plain
     finish_get(request, 0, "", plain);
 }
 
+#define KEY_ERROR "the object is " /* Part of each message about keys that do not fit. */
+
+int myco_object_denial_as_outage(int status, const char *message)
+{
+    bool is_outage = status == MYCO_EDENIED && !strstr(message, KEY_ERROR);
+    return is_outage ? MYCO_EUNAVAILABLE : status;
+}
+
 /* Returns the requested range of an unencrypted object, or fails if plaintext is not allowed. */
 static void return_unencrypted(struct get_request *request, struct myco_buf *bytes)
 {
     if (!request->store->keys.allow_plaintext) {
         fail_get(request, MYCO_EDENIED,
-            "the object is not encrypted: while you migrate the store to encryption, add the line "
-            "\"plain\" to the store keys");
+            KEY_ERROR "not encrypted: while you migrate the store to encryption, add the line "
+                      "\"plain\" to the store keys");
         return;
     }
     reply_with_range(request, bytes, request->offset);
@@ -242,8 +250,8 @@ static const struct myco_cipher_key *parse_header(
             request->header[4]);
     else if (!key)
         fail_get(request, MYCO_EDENIED,
-            "the object is encrypted with key %016" PRIx64
-            ", which is not among this node's store keys",
+            KEY_ERROR "encrypted with key %016" PRIx64
+                      ", which is not among this node's store keys",
             key_id);
     else
         return key;

@@ -31,3 +31,6 @@ struct myco_object_store *myco_object_encrypted_new(
     struct myco_object_store *store, const struct myco_store_keys *keys);
 /* Returns true if the raw bytes are an encrypted object, and then sets *key_id. */
 bool myco_object_is_encrypted(struct myco_slice bytes, uint64_t *key_id);
+/* A read fails with EDENIED if the store keys do not fit, but also if the store denies the request,
+ * which may be temporary. Returns `status`, or EUNAVAILABLE in the latter case. */
+int myco_object_denial_as_outage(int status, const char *message);

@@ -14,6 +14,7 @@
 #include "core/object_store/same_store_proof.h"
 #include "core/object_store/store_internal.h"
 #include "core/object_store/uploads.h"
+#include "object/encryption_at_rest.h"
 
 /* Without any contact with the store for this long, a node probes it. */
 #define PROBE_INTERVAL_MS  20000
@@ -214,12 +215,12 @@ static void judge_markers_or_write_access_proof(struct core_store *store)
     }
 }
 
-/* Handles the read of the store's ownership marker. Listing worked, so EDENIED means a wrong
+/* Handles the read of the store's ownership marker. EDENIED means a wrong
  * encryption key, not credentials. A corrupt marker counts by its name, and is rewritten later. */
 static void on_marker_read(int status, const char *message, struct myco_buf *bytes, void *data)
 {
     struct core_store *store = data;
-    status = myco_marker_decode(status, bytes, NULL);
+    status = myco_marker_decode(myco_object_denial_as_outage(status, message), bytes, NULL);
     bool got_response = status == MYCO_EDENIED || status == MYCO_ECORRUPT;
     if (!handle_proof_step_result(store, got_response ? 0 : status, message)) return;
     store->run.can_read_marker = status != MYCO_EDENIED;

@@ -18,6 +18,7 @@
 #include "core/object_store/same_store_proof.h"
 #include "core/object_store/store_internal.h"
 #include "core/object_store/uploads.h"
+#include "object/encryption_at_rest.h"
 
 #define VACANT_AFTER_MS          9000
 #define VACANCY_POLL_INTERVAL_MS 500
@@ -103,7 +104,7 @@ static void on_marker_read(int status, const char *message, struct myco_buf *byt
     struct core_store *store = data;
     struct store_takeover_wait *takeover = &store->vacancy;
     bool has_stopped = false;
-    status = myco_marker_decode(status, bytes, &has_stopped);
+    status = myco_marker_decode(myco_object_denial_as_outage(status, message), bytes, &has_stopped);
     if (status == 0) takeover->position = myco_marker_manifest_position(bytes);
     bool is_marker_unreadable = status == MYCO_EDENIED || status == MYCO_ECORRUPT;
     if (!check_poll_status(store, is_marker_unreadable ? 0 : status, message)) return;

@@ -64,6 +64,7 @@ static void advance_manifest_sequence(struct myco_chain *chain)
 {
     myco_manifest_key(chain->last_key, chain->epoch, chain->next_sequence);
     chain->next_sequence++;
+    chain->committed_at_ms = myco_now_ms(chain->store->env);
 }
 
 static void fail_as_superseded(struct chain_task *task)

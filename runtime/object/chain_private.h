@@ -25,6 +25,8 @@ struct myco_chain {
     bool is_fenced;
     uint64_t next_sequence;
     char last_key[64]; /* The key of the newest committed manifest, or "". */
+    uint64_t
+        committed_at_ms; /* When this writer learned of its newest manifest, by myco_now_ms(). */
     bool writing, taking_over, pruning;
     bool incremental, wants_checkpoint, salvage_mode;
     bool has_read_latest;

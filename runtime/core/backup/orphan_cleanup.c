@@ -99,8 +99,7 @@ static void on_orphan_deleted(int status, const char *message, void *data)
     if (status == 0) MYCO_METRIC_ADD(backup->core->env->metrics, STORE_ORPHANS, 1);
 }
 
-/* Estimates the store's clock as its newest object's time, plus the time since we first saw it. A
- * directory dates its files by a wall clock that may have jumped, so the trusted time is the limit. */
+/* Estimates the store's clock as its newest object's time, plus the time since we first saw it. */
 static uint64_t estimate_store_now_ms(
     struct core_backup *backup, const struct myco_object_info *infos, size_t count)
 {
@@ -110,8 +109,7 @@ static uint64_t estimate_store_now_ms(
         if (infos[i].modified_ms > newest_ms) newest_ms = infos[i].modified_ms;
     if (newest_ms != maintenance->newest_ms) maintenance->newest_seen_ms = now_ms;
     maintenance->newest_ms = newest_ms;
-    return min_u64(newest_ms + (now_ms - maintenance->newest_seen_ms),
-        myco_trusted_wall_ms(backup->core->env));
+    return newest_ms + (now_ms - maintenance->newest_seen_ms);
 }
 
 static void delete_orphans(
@@ -123,7 +121,7 @@ static void delete_orphans(
     for (uint32_t i = 0; i < backup->manifest.object_count; i++)
         myco_map_put(&manifest_keys, myco_hash_str(backup->manifest.objects[i].key), backup);
     for (size_t i = 0; i < count && orphan_count < ORPHAN_DELETES_MAX; i++) {
-        if (now_ms < infos[i].modified_ms + ORPHAN_MIN_AGE_MS ||
+        if (now_ms - infos[i].modified_ms < ORPHAN_MIN_AGE_MS ||
             !is_orphan(backup, &manifest_keys, infos[i].key))
             continue;
         orphan_count++;

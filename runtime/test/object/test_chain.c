@@ -224,10 +224,9 @@ static void test_gc(void)
     ok(exists(keys[0]), "which stays until the grace is over");
     myco_sim_run_for(world.sim, 61000);
     sweep(chain, store);
-    ok(exists(keys[0]), "and until a manifest shows that by the store's clock");
+    ok(!exists(keys[0]), "it is then deleted, even without a further manifest");
     write_dropping(chain, "c", keys[1]);
     sweep(chain, store);
-    ok(!exists(keys[0]), "now it is gone");
     ok(exists(keys[1]) && exists(keys[2]), "what was dropped later, or never, is not");
 
     write_text(chain, "d");
@@ -271,6 +270,34 @@ static void test_gc(void)
     myco_chain_free(heir);
     store->ops->close(store);
     empty_store();
+}
+
+/* A directory on the node's own disk dates its files by the node's wall clock. */
+static void test_gc_with_wrong_clock(void)
+{
+    const int64_t year_ms = INT64_C(365) * 86400 * 1000;
+    struct result result = {0};
+    struct myco_disk *shared_disk = world.disk;
+    world.disk = myco_sim_disk(world.sim, 0);
+    world.env->agreed_clock_offset_ms = world.env->ops->wall_ms(world.env) - myco_now_ms(world.env);
+    struct myco_object_store *store = open_store();
+    struct myco_chain *chain = myco_chain_new(store);
+    chain->deletion_grace_ms = 3600000;
+    put_key("d/1/1-1", myco_str("data"));
+    take_over(chain, 1, &result);
+    write_dropping(chain, "a", "d/1/1-1");
+    myco_sim_jump_wall_clock(world.sim, 0, year_ms);
+    collect(chain, store);
+    ok(exists("d/1/1-1"), "one manifest with a wrong date does not end the grace");
+    myco_sim_run_for(world.sim, 61000);
+    collect(chain, store);
+    ok(!exists("d/1/1-1"), "the store's clock counts once it has kept its time for a minute");
+    myco_sim_jump_wall_clock(world.sim, 0, -year_ms);
+    reset(&result);
+    myco_chain_free(chain);
+    store->ops->close(store);
+    world.env->agreed_clock_offset_ms = 0;
+    world.disk = shared_disk;
 }
 
 /* ── Damage, misuse, the end ────────────────────────────────────────────────────────────────── */
@@ -609,6 +636,7 @@ int main(void)
     test_unclear();
     test_without_put_if_absent();
     test_gc();
+    test_gc_with_wrong_clock();
     test_prune();
     test_prune_backlog();
     test_corrupt();

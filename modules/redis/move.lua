@@ -82,8 +82,13 @@ local function try_move(self, from_database, to_database, key)
   if is_deleted then return REPLY_DONE end
   if code == "EUNKNOWN" then return script_storage.error_reply(message, code) end -- No undo: the source may be gone.
   local is_undone <const> = delete_if_unchanged(self, "del", written_copy)
-  if is_undone then return response ~= CONFLICT_REPLY and transaction_error(response, message, code) or nil end
-  if source.expires_ms > 0 and source.expires_ms <= loop.wall_ms() then return nil end -- Both copies may have expired.
+  if is_undone then
+    -- LOADING promises that nothing was written, but a failover of a cache can bring the copy back.
+    local failure <const> = response ~= CONFLICT_REPLY and transaction_error(response, message, code) or nil
+    return failure and (failure:gsub("^%-LOADING ", "-ERR MOVE has deleted its copy again: "))
+  end
+  -- Retry if the copy has expired.
+  if source.expires_ms > 0 and select(2, read_source(self, to_database, key)) == REPLY_NOT_DONE then return nil end
   return reply.error("ERR MOVE copied the key, but a concurrent write or a failure kept it from deleting the original: "
     .. "check the key in both databases")
 end

@@ -121,11 +121,10 @@ local credential
 ---@return true?
 ---@return string? message
 function M.use_token(path)
-  path = path or os.getenv("PULSE_TOKEN")
-  if not path or path == "" then return true end
+  if (path or os.getenv "PULSE_TOKEN" or "") == "" then return true end
   local message
-  credential, message = text_file.first_line(path)
-  if not credential then return nil, message or (path .. ": the token file is empty") end
+  credential, message = text_file.read_token(path)
+  if not credential then return nil, message end
   return true
 end
 

@@ -29,6 +29,12 @@ describe("a wrong command line", function()
     },
   }
 
+  it("of pulse does not print a token that PULSE_TOKEN has instead of a path", function()
+    local ran = helper.run_program { "env", "PULSE_TOKEN=the-secret", helper.build .. "/bin/pulse", "status" }
+    assert.matches("PULSE_TOKEN must name a file", ran.err)
+    assert.is_nil(ran.err:find "the%-secret")
+  end)
+
   for program, cases in pairs(CASES) do
     it("of " .. program .. " ends with 2 and a line that helps", function()
       for expected, words in pairs(cases) do

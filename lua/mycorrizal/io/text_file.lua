@@ -41,4 +41,15 @@ function M.first_line(path)
   return (text:match "^[^\r\n]*")
 end
 
+--- Returns the token in a file. An error does not repeat $PULSE_TOKEN, which may be the token itself by mistake.
+---@param path string? The default is $PULSE_TOKEN, which must then be set.
+---@return string? token
+---@return string? message
+function M.read_token(path)
+  local token <const>, message <const>, code <const> = M.first_line(path or os.getenv "PULSE_TOKEN" or "")
+  if token then return token end
+  if path then return nil, message or path .. ": the token file is empty" end
+  return nil, ("$PULSE_TOKEN must name a file that contains a token: %s"):format(code or "the file is empty")
+end
+
 return M

@@ -21,12 +21,11 @@ end
 
 -- Returns the first line of a token file. The default file is the one that $PULSE_TOKEN names.
 local function read_token(path)
-  path = path or os.getenv "PULSE_TOKEN"
-  if not path or path == "" then
+  if (path or os.getenv "PULSE_TOKEN" or "") == "" then
     return nil, "--token-file FILE is missing: specify a file that contains a user's token", "EINVAL"
   end
-  local token <const>, message = text_file.first_line(path)
-  if not token then return nil, message or path .. ": the file does not contain a token", "EINVAL" end
+  local token <const>, message = text_file.read_token(path)
+  if not token then return nil, message, "EINVAL" end
   return token
 end
 

@@ -81,6 +81,13 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires within two weeks"
           description: "Put a new certificate in the node's certificate directory. The node loads it within ten seconds."
+      - alert: MycorrizalAdminTokenEnds
+        expr: 0 < mycorrizal_admin_token_expires_seconds < time() + 14 * 86400
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "The admin token of {{ $labels.instance }} expires within two weeks"
+          description: "Run `mycorrizal renew --only admin-token`, and replace all copies of the token."
       - alert: MycorrizalWorkflowBroken
         expr: mycorrizal_workflow_broken == 1
         for: 5m

@@ -30,8 +30,8 @@ local function expiry_rule(metric, subject, consequence, advice)
 end
 
 M.node.certificate_expiry = expiry_rule(
-  "mycorrizal_certificate_expires_seconds", "the node's certificate", "new connections fail", RENEW_ADVICE)
-M.node.ca_expiry = expiry_rule("mycorrizal_ca_expires_seconds", "the node's CA certificate", "new connections fail",
+  "mycorrizal_certificate_expires_seconds", "the node's certificate", "its connections fail", RENEW_ADVICE)
+M.node.ca_expiry = expiry_rule("mycorrizal_ca_expires_seconds", "the node's CA certificate", "its connections fail",
   "rotate the CA: run `mycorrizal ca prepare` on the machine that has ca.key, and follow its instructions")
 M.node.admin_token_expiry = expiry_rule("mycorrizal_admin_token_expires_seconds", "the node's admin.token",
   "logins with that token fail",

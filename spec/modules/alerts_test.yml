@@ -99,6 +99,7 @@ tests:
       - { series: mycorrizal_slow, values: 1x70 }
       - { series: mycorrizal_lease_lost_total, values: 0+1x70 }
       - { series: mycorrizal_certificate_expires_seconds, values: 86400x70 }
+      - { series: mycorrizal_admin_token_expires_seconds, values: 86400x70 }
       - { series: 'mycorrizal_workflow_broken{workflow="w"}', values: 1x70 }
       - { series: 'mycorrizal_workflow_stalled{workflow="v"}', values: 1x70 }
       - { series: 'mycorrizal_workflow_table_paused{workflow="v",table="t",step="s"}', values: 1x70 }
@@ -108,4 +109,4 @@ tests:
     promql_expr_test:
       - expr: count(count by (alertname) (ALERTS{alertstate="firing"}))
         eval_time: 65m
-        exp_samples: [{ labels: '{}', value: 14 }]
+        exp_samples: [{ labels: '{}', value: 15 }]

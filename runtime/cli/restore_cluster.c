@@ -184,8 +184,9 @@ static int restore_backup(struct backup_command *backup, struct myco_err *err)
 
 static const struct myco_option restore_option_table[] = {STORE_OPTIONS,
     {"at", MYCO_OPTION_TEXT, BACKUP_FIELD(at_time), .value_hint = "TIME", .is_required = true,
-        .doc = "time to restore: a UTC time such as 2026-11-22T07:30:00Z, or an age such as 90m; "
-               "the newest manifest at or before that time is used"},
+        .doc =
+            "time to restore: a UTC time such as 2026-11-22T07:30:00Z, or an age such as 90m; "
+            "the newest manifest at or before that time is used, and 0s selects the newest of all"},
     {"to", MYCO_OPTION_TEXT, BACKUP_FIELD(to_url), .value_hint = "URL",
         .doc = "copy the backup to this empty object store; a new cluster can start from the copy, "
                "even under a different name"},

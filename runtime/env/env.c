@@ -11,6 +11,7 @@
 
 #include "base/assert.h"
 #include "base/wide_multiply.h"
+#include "env/trusted_time.h"
 
 #define WAKE_NEVER UINT64_MAX
 #define WAKE_NOW   0
@@ -19,10 +20,7 @@
 
 uint64_t myco_trusted_wall_ms(struct myco_env *env)
 {
-    uint64_t wall_ms = env->ops->wall_ms(env);
-    if (!env->agreed_clock_offset_ms) return wall_ms;
-    uint64_t agreed_ms = myco_elapsed_ms(env) + env->agreed_clock_offset_ms;
-    return myco_clocks_agree(wall_ms, agreed_ms) ? wall_ms : agreed_ms;
+    return myco_trusted_wall_at(env, myco_now_ms(env));
 }
 
 uint64_t myco_random_u64(struct myco_env *env)

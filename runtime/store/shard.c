@@ -15,6 +15,7 @@
 #include "base/internal_limits.h"
 #include "base/mem.h"
 #include "base/numbers.h"
+#include "env/trusted_time.h"
 #include "store/invariants.h"
 #include "store/shard_log_holds.h"
 #include "store/shard_time.h"
@@ -533,9 +534,9 @@ static bool is_time_frozen(const struct myco_shard *shard)
 uint64_t myco_shard_log_time_ms(const struct myco_shard *shard)
 {
     if (is_time_frozen(shard) && shard->frozen_ms >= shard->log.time_ms) return shard->frozen_ms;
-    uint64_t wall_ms = myco_trusted_wall_ms(shard->env) + shard->clock_lead_ms;
-    uint64_t monotonic_ms =
-        shard->clock_offset_ms + myco_shard_slow_clock_ms(myco_now_ms(shard->env));
+    uint64_t now_ms = myco_now_ms(shard->env);
+    uint64_t wall_ms = myco_trusted_wall_at(shard->env, now_ms) + shard->clock_lead_ms;
+    uint64_t monotonic_ms = shard->clock_offset_ms + myco_shard_slow_clock_ms(now_ms);
     return wall_ms > monotonic_ms ? wall_ms : monotonic_ms;
 }
 

@@ -17,16 +17,19 @@ describe("a single node", function()
     pulse("put", septum, "k", septum)
   end
 
-  --- Returns the last message of a start that must fail.
+  --- Returns the log of a start that must fail.
   local function refusal(options)
+    assert(os.remove(cluster.nodes.a.log))
     cluster:spawn("a", options or { expect = 1, args = { "--no-rejoin" } })
     assert.is_not.equal(0, cluster:wait_end "a")
-    return cluster:log("a"):match "([^\n]*)\n$"
+    return cluster:log "a"
   end
 
   local function files_in(directory, pattern)
     local paths <const> = {}
-    for _, path in ipairs(helper.files_below(directory)) do paths[#paths + 1] = path:find(pattern) and path or nil end
+    for _, name in ipairs(helper.files_below(directory)) do
+      if ("/" .. name):find(pattern) then paths[#paths + 1] = directory .. "/" .. name end
+    end
     return paths
   end
 
@@ -41,7 +44,7 @@ describe("a single node", function()
     start()
     store "orders"
     local id <const> = cluster.nodes.a.id
-    for _, pattern in ipairs { "/node$", "/pledge$", "/cluster$", "/progress$", "/meta$", "/snapshot%-", "/inventory$" } do
+    for _, pattern in ipairs { "/node$", "/pledge$", "/cluster$", "/progress$", "/meta$", "/snapshot", "/inventory" } do
       for _, is_deleted in ipairs { false, true } do
         cluster:stop "a"
         local path <const> = files_in(data, pattern)[1] or error(pattern .. " does not exist")

@@ -10,7 +10,6 @@
 #include "core/serve/serve.h"
 #include "core/serve/write_behind_backlog.h"
 #include "store/container.h"
-#include "store/container_internal.h"
 #include "store/shard_cursor.h"
 #include "store/shard_inherited_fences.h"
 #include "store/shard_receipts.h"
@@ -182,30 +181,14 @@ static void on_response(const struct myco_result *result, void *data)
     if (--sender->in_flight_count == 0 && !sender->replica) myco_free(sender);
 }
 
-/* The new shards start without a lead (shard_time.h), so they get all times as dates. */
+/* The new shards start without a lead (shard_time.h), so they get all times as dates. Only
+ * Redis databases have TTLs of fields, and those are never resharded. */
 static uint64_t to_date(const struct core_sender *sender, uint64_t time_ms)
 {
     uint64_t lead_ms =
         myco_shard_latest_fence_epoch(sender->replica->shard, myco_str(MYCO_CLOCK_LEAD_NAME));
     uint64_t oldest_ms = CORE_TOMBSTONE_EXPIRED + 1; /* Lower values are markers. */
     return time_ms > lead_ms + oldest_ms ? time_ms - lead_ms : min_u64(time_ms, oldest_ms);
-}
-
-static void write_edits_with_dates(
-    struct core_sender *sender, struct myco_slice edits, struct myco_buf *out)
-{
-    const uint8_t *at = edits.data, *end = at + edits.size;
-    struct myco_buf converted = {0};
-    struct myco__edit_step step;
-    myco_buf_u8(&converted, *at++);
-    for (const uint8_t *next; at < end && (next = myco__edit_decode(at, end, &step)); at = next)
-        if (step.kind == MYCO__EDIT_PUT_EXPIRING)
-            myco_edit_put_expiring(
-                &converted, &step.element, to_date(sender, (uint64_t)step.position));
-        else
-            myco_buf_bytes(&converted, at, (size_t)(next - at));
-    myco_buf_nest(out, &converted);
-    myco_buf_free(&converted);
 }
 
 static struct core_op *new_import_op(struct import_request *request)
@@ -231,11 +214,7 @@ static struct myco_buf *add_import_entry(
     myco_buf_u64(&request->entries, item->version);
     myco_buf_u64(&request->entries, to_date(round->sender, item->expires_ms));
     myco_buf_slice(&request->entries, item->key);
-    if ((op & ~(unsigned)(CORE_IMPORT_EXTENDS | CORE_IMPORT_HAS_SIZE)) == MYCO_OP_EDIT &&
-        *(const uint8_t *)item->value.data == MYCO_TYPE_HASH)
-        write_edits_with_dates(round->sender, item->value, &request->entries);
-    else
-        myco_buf_slice(&request->entries, item->value);
+    myco_buf_slice(&request->entries, item->value);
     round->size += item->key.size + item->value.size;
     round->count++;
     return &request->entries;

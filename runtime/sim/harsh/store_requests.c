@@ -15,9 +15,9 @@
 #define FAULT_MS_MAX      6000
 
 /* Per node and second. Each is several times the highest value that was observed. */
-#define REQUESTS_MAX        2000
-#define LISTED_KEYS_MAX     20000
-#define FAILED_REQUESTS_MAX 2000
+#define REQUESTS_MAX        600
+#define LISTED_KEYS_MAX     2000
+#define FAILED_REQUESTS_MAX 20
 
 struct store_faults {
     struct sim_world *world;

@@ -8,6 +8,7 @@
 
 #include "core/election/election.h"
 #include "sim/harsh/harsh.h"
+#include "store/journal_internal.h"
 
 #define FAULT_INTERVAL_MS 4000
 #define COMMAND_SIZE_MAX  3000 /* Several sectors. */
@@ -75,6 +76,13 @@ static void submit_large_command(struct power_failures *failures, struct sim_nod
     myco_core_submit(node->core, MYCO_COMMAND_BARRIER, &padding, 1000, sim_ignore_result, NULL);
 }
 
+/* A run writes too little to fill a segment. An empty one has no successor. */
+static void end_journal_segment(struct myco_journal *journal)
+{
+    const struct myco__segment *last = journal ? myco__segment_last(journal) : NULL;
+    if (last && last->last_sequence >= last->first_sequence) journal->needs_roll = true;
+}
+
 static void prepare_outage(void *data)
 {
     static const char *const prefixes[] = {
@@ -92,6 +100,8 @@ static void prepare_outage(void *data)
     outage->kills_first = random_between(failures, 0, 3) < (request.is_name_change ? 3 : 1);
     myco_sim_disk_interrupt(myco_sim_disk(world->sim, outage->node->host), &request);
     submit_large_command(failures, outage->node);
+    if (request.is_name_change && outage->node->core && random_between(failures, 0, 3))
+        end_journal_segment(outage->node->core->journal);
     uint64_t wait_ms = random_between(failures, 1, 2 * sim_scaled_ms(world, FAULT_INTERVAL_MS));
     myco_sim_schedule(world->sim, wait_ms * MYCO_SIM_MS, prepare_outage, failures);
 }

@@ -177,10 +177,16 @@ static void test_damaged_files(void)
     myco_core_free(core_of(0));
     cluster.nodes[0].core = NULL;
     is_int(open_core(0, &core, &err), MYCO_EINVAL, "but not with damaged keys: %s", err.message);
+    struct myco_identity old;
+    if (myco_identity_read(disk, &old, &err)) bail_out("%s", err.message);
     for (int offset = 32; offset >= 0; offset -= 32) {
         myco_sim_disk_flip_bit(disk, "node", (uint64_t)offset, 0);
-        is_int(myco_identity_read(disk, &identity, &err), MYCO_ECORRUPT, "or a damaged identity");
+        ok(myco_identity_read(disk, &identity, &err) == 0 && identity.id == old.id &&
+                identity.generation >= old.generation,
+            "the Raft log replaces a damaged identity");
     }
+    disk->ops->remove(disk, "consensus/meta");
+    is_int(myco_identity_read(disk, &identity, &err), MYCO_ECORRUPT, "unless that is lost too");
     myco_sim_disk_image_free(intact);
     cluster_stop();
 }

@@ -101,8 +101,9 @@ static void test_brief_jump(void)
 static void test_one_wrong_clock(void)
 {
     start();
+    unsigned primary = primary_host(septum);
     for (int is_leader = 0; is_leader < 2; is_leader++) {
-        unsigned host = is_leader ? leader_host() : primary_host(septum);
+        unsigned host = is_leader ? leader_host() : primary;
         jump(1u << host, YEAR_MS);
         run_for(ADOPTION_MS);
         ok(has_true_time(), "a lasting step on the %s is ignored",
@@ -110,7 +111,7 @@ static void test_one_wrong_clock(void)
         jump(1u << host, -YEAR_MS);
         run_for(ADOPTION_MS);
     }
-    jump(1u << primary_host(septum), YEAR_MS);
+    jump(1u << primary, YEAR_MS);
     restart_all_nodes();
     ok(is_near(redis("TTL k"), DAY_S - 140), "a clock that is wrong at the start is ignored");
     scenario_stop();
@@ -209,10 +210,16 @@ static void append(uint64_t stream)
     require(&answer, "append a message");
 }
 
+static void on_remaining_time(const struct myco_result *result, void *answer)
+{
+    on_answer(
+        &(struct myco_result){.status = result->status, .version = result->expires_in_ms}, answer);
+}
+
 static bool is_resharded(void *data)
 {
     (void)data;
-    return !myco_state_septum_named(core_of(0)->state, "keys")->reshard;
+    return !myco_state_septum_named(core_of(0)->state, "plain")->reshard;
 }
 
 static void test_reset(void)
@@ -222,12 +229,14 @@ static void test_reset(void)
     start();
     myco_core_stream_open(core_of(0), "events", "partitions=1", 0, on_answer, &answer);
     require(&answer, "create a stream");
-    uint64_t stream = answer.version;
+    uint64_t stream = answer.version,
+             plain = create_septum("plain", "kind=durable shards=2 ttl=24h");
     unsigned most_hosts = 7 & ~(1u << primary_host(septum));
     jump(most_hosts, YEAR_MS);
     run_for(ADOPTION_MS);
     is_int(redis("EXISTS k"), 0, "the cluster follows a lasting step of most voters");
     redis("SET during v EX %d", DAY_S);
+    put(plain, myco_str("k"), zeros(1));
     redis("HSET hash f v");
     redis("HEXPIRE hash %d FIELDS 1 f", DAY_S);
     append(stream);
@@ -237,6 +246,7 @@ static void test_reset(void)
     run_for(1000);
     is_int(reset_clock(0, &ahead_count), MYCO_EBUSY, "a reset waits until the clocks are trusted");
     run_for(ADOPTION_MS);
+    redis("GET during"); /* Wakes the idle nodes. */
     ok(core_shards_ahead_ms(core_of(primary_host(septum))) > YEAR_MS - 60000,
         "the primary reports that its time is ahead");
 
@@ -254,9 +264,17 @@ static void test_reset(void)
     ok(is_near((long long)answer.version / 1000, true_time_s()), "a new message has the true time");
     restart_all_nodes();
     check_deadlines("after a restart");
-    core_reshard_start(core_of(0), "keys", 2, false, 0, on_answer, &answer);
+    for (unsigned host = 0; host < CORE_TRIO; host++)
+        core_snapshot_schedule(core_replica_find(core_of(host), septum, 0));
+    run_for(1000);
+    restart_all_nodes();
+    check_deadlines("after a snapshot");
+    core_reshard_start(core_of(0), "plain", 3, false, 0, on_answer, &answer);
     require(&answer, "start a resharding");
     run_until(is_resharded, NULL, "the resharding");
+    myco_core_get(core_of(0), plain, myco_str("k"), 0, on_remaining_time, &answer);
+    ok(!await(&answer) && is_near((long long)answer.version / 1000, DAY_S - 100),
+        "a key keeps its remaining time in a resharding");
     check_deadlines("after a resharding");
     scenario_stop();
 }

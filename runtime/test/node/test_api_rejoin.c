@@ -68,6 +68,7 @@ int main(void)
     uint64_t old_id = myco_id(nodes[VICTIM]);
     myco_close(nodes[VICTIM]);
     kit_write_file(kit_path("carl/node", path), "not an identity");
+    kit_write_file(kit_path("carl/consensus/meta", path), "nor its substitute");
     kit_write_file(kit_path("carl/notes", path), "a file of the operator");
 
     test_obstacles(myco_listen_address(nodes[0]));

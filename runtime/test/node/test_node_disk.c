@@ -197,10 +197,9 @@ static int64_t damage(const char *data, const char *folder, const char *part, ch
 /* One of three: it sees to itself, and what it had is with the others. */
 static void test_rejoin(struct trio *trio)
 {
-    static const char *const places[][2] = {
-        {"consensus", "log-"}, {".", "node"}, {"journal", ".log"}};
+    static const char *const places[][2] = {{"consensus", "log-"}, {"journal", ".log"}};
     struct proc *victim = &trio->of[1];
-    for (int i = 0; i < 3; i++) {
+    for (int i = 0; i < 2; i++) {
         char id[24], path[400], aside[400] = "";
         strcpy(id, victim->id);
         ok(kit_poll(none_thin, &trio->of[0], KIT_WAIT_MS), "every hypha is on two nodes");
@@ -266,7 +265,7 @@ static void test_most_damaged(struct trio *trio)
     for (int i = 0; i < KIT_NODES; i++) trio_begin(trio, i);
     for (int i = 0; i < 2; i++) {
         ok(!proc_line(&trio->of[i], 3000), "most are damaged: %s is not ready", kit_names[i]);
-        ok(proc_says(&trio->of[i], "mycorrizal recover", trio->data[i]) != NULL, "and says why");
+        ok(proc_says(&trio->of[i], "needs a majority", trio->data[i]) != NULL, "and says why");
     }
     ok(count_beside(trio->data[0], ".damaged", none) == 0 &&
             count_beside(trio->data[1], ".damaged", none) == aside,

@@ -63,7 +63,7 @@ function PUBLIC.lua()
   for class, method, section in reference:gmatch "# ([%w_.]+):([%w_]+)\n(.-)\n#" do
     names[#names + 1] = { class .. ":" .. method }
     for parameter, types in section:gmatch "\n| `(%l+)` | (.-) | " do
-      types = LUA_OPTION_PARAMETERS[parameter] and types or ""
+      types = LUA_OPTION_PARAMETERS[parameter] and types:gsub("fun%b()", "") or ""
       for option in types:gmatch "([%l_]+):" do
         options[class .. "." .. option] = true
       end

@@ -10,8 +10,8 @@ local task <const> = require "mycorrizal.task"
 
 local KNOWN_FAILURES <const> = os.getenv "MODEL_STRICT" and {} or require("spec.support.known_failures").of "model"
 local VIOLATIONS_SHOWN <const> = 5
-local WIDE_STEPS <const> = 600
-local WIDE_PROGRAMS_MAX <const> = 8
+local WIDE_STEPS <const> = 400
+local WIDE_PROGRAMS_MAX <const> = 50
 
 local options <const> = { jobs = "2", shrink = "120", output = "build/model" }
 local paths <const> = {}
@@ -152,7 +152,7 @@ local function check_coverage(language, variants, seed)
   local count = 0
   run_all(function()
     count = count + 1
-    if count > WIDE_PROGRAMS_MAX * #variants or not coverage.check(language, used[language])[1] then return nil end
+    if count > WIDE_PROGRAMS_MAX or not coverage.check(language, used[language])[1] then return nil end
     return generated(variants[count % #variants + 1], seed + count, true)
   end)
   local unused <const>, stale <const> = coverage.check(language, used[language])

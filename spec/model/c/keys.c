@@ -96,6 +96,13 @@ static void change(struct call *call)
     SET(delta, number(call, "delta"));
     SET(initial, number(call, "initial"));
     SET(processor, options.kind == MYCO_CHANGE_PROCESS ? "concat" : NULL);
+    char packed[32]; /* A short MessagePack string */
+    if (options.processor && call->id % 2) {
+        snprintf(
+            packed, sizeof packed, "%c%s", (int)(0xa0 + options.value.size), text(call, "value"));
+        SET(packed, true);
+        SET(value, myco_str(packed));
+    }
     if (call->is_async) {
         started(
             call, USE(myco_change_async)(call->septum, &options, &call_options, on_result, call));
@@ -110,8 +117,9 @@ static void change(struct call *call)
 /* Returns whether a line has none of the arguments in a list, and so may use a simpler function. */
 static bool lacks(const struct call *call, const char *names)
 {
-    for (unsigned i = 0; i < call->argument_count; i++)
-        if (strstr(names, call->names[i]) && strcmp(call->names[i], "key") != 0) return false;
+    char *parts[ITEMS_MAX];
+    for (size_t count = split(names, ' ', parts); count--;)
+        if (text(call, parts[count])) return false;
     return call->form != 0;
 }
 
@@ -455,6 +463,17 @@ static void on_elements(const struct myco_result *result, void *call)
             USE(myco_elements_unpack)(result->value, result->count, &elements, NULL), &elements);
 }
 
+/* Sends packed edits or a packed query as a change, as a transaction would. */
+static void send_packed(struct call *call, enum myco_change_kind kind, int status)
+{
+    struct myco_change_options options = change_options(call);
+    struct myco_value packed = call->value;
+    struct myco_change change = {kind, .key = KEY, .value = {packed.data, packed.size}};
+    started(call,
+        status ? status : myco_change_async(call->septum, &change, &options, on_elements, call));
+    myco_value_release(&packed);
+}
+
 static enum myco_edit_kind edit_kind(const struct call *call)
 {
     if (is(call, "edit", "drop")) return USE(MYCO_EDIT_DROP);
@@ -474,7 +493,10 @@ static void edit(struct call *call)
             number(call, "place"), 1}};
     size_t count = is(call, "edit", "replace") ? 2 : 1;
 #define EDIT_ARGUMENTS call->septum, KEY, type, edits + 2 - count, count, &options
-    if (call->is_async)
+    if (call->is_async && call->form == 0)
+        send_packed(call, USE(MYCO_CHANGE_EDIT),
+            USE(myco_edits_pack)(type, edits + 2 - count, count, &call->value, ERR));
+    else if (call->is_async)
         started(call, USE(myco_edit_async)(EDIT_ARGUMENTS, on_elements, call));
     else
         finish_elements(call, USE(myco_edit)(EDIT_ARGUMENTS, &edited, ERR), &edited.taken);
@@ -494,7 +516,10 @@ static void elements(struct call *call)
     SET(low, (double)number(call, "low"));
     SET(high, (double)number(call, "high"));
 #define QUERY_ARGUMENTS call->septum, KEY, &options, &call_options
-    if (call->is_async)
+    if (call->is_async && call->form == 0)
+        send_packed(
+            call, USE(MYCO_CHANGE_ELEMENTS), USE(myco_query_pack)(&options, &call->value, ERR));
+    else if (call->is_async)
         started(call, USE(myco_elements_async)(QUERY_ARGUMENTS, on_elements, call));
     else
         finish_elements(call, USE(myco_elements)(QUERY_ARGUMENTS, &found, ERR), &found);

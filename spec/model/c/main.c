@@ -97,7 +97,7 @@ void start_thread(void (*run)(void *data), void *data)
 
 void finish_record(struct call *call, struct record *record, int status, const char *message)
 {
-    const char *name = status == SKIPPED ? "SKIPPED" : status ? myco_errname(status) : "OK";
+    const char *name = status == SKIPPED ? "SKIPPED" : status ? USE(myco_errname)(status) : "OK";
     record_text(record, "status", myco_str(name));
     if (status < 0) record_text(record, "message", myco_str(message));
     if (!is_own_thread || is_queue_thread) record_number(record, "in_callback", 1);
@@ -133,7 +133,8 @@ void on_result(const struct myco_result *result, void *data)
 void started(struct call *call, int status)
 {
     if (status) {
-        on_result(&(struct myco_result){status, .message = myco_last_error(status)->message}, call);
+        on_result(
+            &(struct myco_result){status, .message = USE(myco_last_error)(status)->message}, call);
     } else if (text(call, "cancel")) {
         (void)USE(myco_cancel)(call->node, call); /* It fails only if the node has closed. */
     }

@@ -61,6 +61,7 @@ static struct myco_stream_publish_options publish_options(const struct call *cal
     SET(if_subject_last, count_of(call, "if_subject_last"));
     SET(if_last_id, bytes(call, "if_last_id"));
     SET(ttl_ms, ttl_of(call));
+    SET(rollup, USE(MYCO_ROLLUP_NONE));
     if (text(call, "rollup"))
         SET(rollup, is(call, "rollup", "all") ? USE(MYCO_ROLLUP_ALL) : USE(MYCO_ROLLUP_SUBJECT));
     if (!text(call, "values")) SET_HEADERS();

@@ -1,5 +1,6 @@
 -- Generates jobs, workers, and the calls that manage queues and schedules.
 
+local bindings <const> = require "spec.model.generator.bindings"
 local names <const> = require "spec.model.generator.names"
 
 local M <const> = {}
@@ -67,7 +68,10 @@ end
 
 local function take(g)
   g.inside = nil
-  g:add("take_job", { queue = g:pick(QUEUES) })
+  local queue <const> = g:pick { "unserved", "unserved", g:pick(QUEUES) }
+  if not bindings.adapt(g.binding, "take_job", {}) then return end
+  g:add("push", { queue = queue, job = g:value("j", g:maybe(75, "f", "k", "p")) })
+  g:add("take_job", { queue = queue })
 end
 
 local function manage_job(g)

@@ -184,12 +184,14 @@ local EDITS <const> = {
 
 local function edit(g)
   local args <const> = collection_target(g)
-  args.edit = g:pick(EDITS[args.type])
-  args.field = args.type ~= "list" and args.edit ~= "remove" and g:pick(FIELDS)
-  args.value = (args.type == "hash" or args.type == "list") and g:value "v"
-  args.score = args.type == "sorted" and g:between(1, 4)
-  args.place = (args.type == "list" or args.edit == "remove") and g:pick { 0, -1, args.type == "list" and 1 or 0 }
-  g:add("edit", args)
+  for _ = 1, 3 do
+    args.edit = g:pick(EDITS[args.type])
+    args.field = args.type ~= "list" and args.edit ~= "remove" and g:pick(FIELDS)
+    args.value = (args.type == "hash" or args.type == "list") and g:value "v"
+    args.score = args.type == "sorted" and g:between(1, 4)
+    args.place = (args.type == "list" or args.edit == "remove") and g:pick { 0, -1, args.type == "list" and 1 or 0 }
+    g:add("edit", args)
+  end
 end
 
 local function elements(g)

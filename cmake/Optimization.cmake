@@ -7,7 +7,7 @@ set(MYCO_SOURCES_PER_LOCAL_CALL
   "core/client/direct_calls" "node/api/(cancel|deep_copy|key|scan)")
 # -O2: other code that runs for every key, message or log record. All remaining files get -Os.
 set(MYCO_SOURCES_PER_OPERATION
-  "base/(buf|compress|heap|json|map|mem|metric|parse_units|utf8|value_buffers|varint)"
+  "base/(buf|compress|err|heap|json|map|mem|metric|parse_units|utf8|value_buffers|varint)"
   "platform/([a-z]+/)?(clock|file\\.|sigpipe|socket|text|thread\\.|wakeup)"
   "(env|wire|net|route|store|stream)/" "core/(bus|client|engine|serve|stream)/" "core/message_dispatch"
   "core/common/(peers|publish)" "core/outbox/transaction" "core/replication/replicas"

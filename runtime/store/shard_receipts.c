@@ -157,6 +157,8 @@ static uint32_t search_entries(const struct client *client, uint64_t sequence)
 {
     uint32_t low = client->first, high = client->end;
     if (sequence >= next_sequence(client)) return high;
+    if (low < high && client->entries[high - 1].sequence == sequence)
+        return high - 1; /* A predecessor */
     while (low < high) {
         uint32_t middle = low + (high - low) / 2;
         if (client->entries[middle].sequence < sequence)

@@ -29,6 +29,11 @@ struct core_streams {
     uint32_t bindings_septum_count;
     uint64_t last_bound_septum_id;
     bool subject_bindings_are_stale;
+    struct {
+        char subject[128];
+        size_t size; /* 0 if there is no cached result. */
+        uint64_t septum;
+    } last_match; /* One publish looks its subject up several times. */
     struct myco_deferred deferred_run;
     /* Subject indexes that subject_index_build.c frees in steps. */
     struct myco_map retired_indexes;

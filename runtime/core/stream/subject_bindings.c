@@ -43,6 +43,7 @@ static void update_subject_binding_trie(struct myco_core *core)
     if (!myco_state_septum(core->state, core->streams->last_bound_septum_id))
         core_subject_bindings_clear(core);
     core->streams->subject_bindings_are_stale = false;
+    core->streams->last_match.size = 0;
     for (uint32_t i = core->streams->bindings_septum_count; i < core->state->septum_count; i++) {
         const struct myco_septum_record *septum = core->state->septa[i];
         const char *cursor = septum->subjects;
@@ -69,11 +70,19 @@ static bool is_admin_subject(struct myco_slice subject)
 
 uint64_t core_stream_id_for_subject(struct myco_core *core, struct myco_slice subject)
 {
+    struct core_streams *streams = core->streams;
     uint64_t septum = 0;
-    if (core->streams->subject_bindings_are_stale) update_subject_binding_trie(core);
-    if (core->streams->bindings && !is_admin_subject(subject))
-        myco_trie_match(core->streams->bindings, subject, store_matched_septum, &septum);
-    return septum;
+    if (streams->subject_bindings_are_stale) update_subject_binding_trie(core);
+    if (!streams->bindings || !subject.size) return 0;
+    if (subject.size == streams->last_match.size &&
+        memcmp(subject.data, streams->last_match.subject, subject.size) == 0)
+        return streams->last_match.septum;
+    if (!is_admin_subject(subject))
+        myco_trie_match(streams->bindings, subject, store_matched_septum, &septum);
+    if (subject.size > sizeof streams->last_match.subject) return septum;
+    memcpy(streams->last_match.subject, subject.data, subject.size);
+    streams->last_match.size = subject.size;
+    return streams->last_match.septum = septum;
 }
 
 void core_stream_bind(struct myco_core *core, uint64_t septum, const char *subjects,

@@ -9,7 +9,7 @@ local NATIVE <const> = "narrowing tidy types sanitizers"
 return {
   -- The core
   { paths = "runtime/", groups = "narrowing tsan " .. CLUSTER },
-  { paths = "lua/", groups = "types " .. CLUSTER .. " pulse" },
+  { paths = "lua/", groups = "types " .. CLUSTER .. " pulse hosts" },
   { paths = "pulse/", groups = "narrowing tidy types pulse cluster" },
 
   -- The modules. Each list has the comparison with the module's peer.

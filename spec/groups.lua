@@ -188,7 +188,7 @@ local groups <const> = {
       spec/end_to_end/small_damage_spec.lua spec/end_to_end/wrong_clock_spec.lua]],
   },
   {
-    name = "backup-slow", minutes = 6, is_estimated = true,
+    name = "backup-slow", minutes = 3,
     about = "Backups on a real S3 server, and the diskless mode under faults",
     tests = "spec/end_to_end/s3_spec.lua spec/end_to_end/diskless_chaos_spec.lua",
   },

@@ -71,7 +71,7 @@ return {
     commands = { { "scripts/interop nats", tap = true } },
   },
   {
-    name = "workflows", minutes = 5, is_estimated = true,
+    name = "workflows", minutes = 6,
     about = "Workflows, daemons and every connector through kills",
     setup = "scripts/tools/victorialogs install",
     tests = [[
@@ -101,7 +101,7 @@ return {
       spec/connectors/unreadable_paths_spec.lua]],
   },
   {
-    name = "databases", minutes = 8, is_estimated = true, about = "The PostgreSQL and MySQL connectors",
+    name = "databases", minutes = 9, about = "The PostgreSQL and MySQL connectors",
     reads = "docs/table-copies.md docs/connectors/mysql.md docs/connectors/postgres.md",
     tests = [[
       spec/connectors/changes_spec.lua spec/connectors/mysql_spec.lua spec/connectors/mysql_changes_spec.lua
@@ -131,7 +131,7 @@ return {
     tests = "spec/connectors/table_errors_spec.lua",
   },
   {
-    name = "replicas", minutes = 4, is_estimated = true,
+    name = "replicas", minutes = 3.5,
     about = "Replicas behind random steps, compared with the same query on the source",
     tests = "spec/connectors/transformed_replica_spec.lua spec/connectors/change_steps_spec.lua "
       .. "spec/connectors/sql_comparisons_spec.lua spec/connectors/sqlite_replica_spec.lua",
@@ -193,7 +193,7 @@ return {
       spec/control/handles_spec.lua spec/control/last_administrator_spec.lua spec/control/paused_node_spec.lua]],
   },
   {
-    name = "leaks", minutes = 3, is_estimated = true,
+    name = "leaks", minutes = 2,
     about = "Random operations of restricted users on every interface",
     tests = "spec/control/leaks_spec.lua",
   },

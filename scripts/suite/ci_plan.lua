@@ -5,7 +5,7 @@ local groups <const> = require "scripts.suite.groups"
 local M <const> = {}
 
 --- No gate, including the default tier, may be listed with a longer duration.
-M.GATE_MINUTES_MAX = 55
+M.GATE_MINUTES_MAX = 64
 --- After the first gate, a group starts only if it is expected to end within this many minutes of the start of CI.
 M.BUDGET_MINUTES = 64
 --- CI stops whatever still runs at this time, and fails. The CI service itself stops the run at 90 minutes.

@@ -4,7 +4,7 @@
 #include "core/client/client_internal.h"
 #include "core/client/op.h"
 #include "core/reshard/reshard.h"
-#include "core/shards/replicas.h"
+#include "core/shards/active_replicas.h"
 #include "platform/memory.h"
 #include "route/route.h"
 #include "store/shard_log_holds.h"
@@ -67,6 +67,74 @@ static void test_log_budget(void)
     used_memory = 50 * MIB;
     run_for(2000);
     ok(retained_bytes(0) <= budget / 8, "it shrinks when the node is short of memory");
+    cluster_stop();
+}
+
+/* ── Restarts ── */
+
+static void set_flag(void *flag)
+{
+    *(bool *)flag = true;
+}
+
+static bool is_flag_set(void *flag)
+{
+    return *(bool *)flag;
+}
+
+static bool hold_back_one_copy(
+    unsigned host, uint64_t peer, uint8_t type, struct myco_slice payload)
+{
+    (void)host, (void)peer;
+    struct myco_reader in = myco_reader(payload.data, payload.size);
+    bool is_replication = type == MYCO_MESSAGE_REPLICATION || type == MYCO_MESSAGE_REPLICATION_BULK;
+    return !is_replication || myco_read_u64(&in) != septum_named(0, "single")->id;
+}
+
+static void test_long_leave(void)
+{
+    bool has_left = false;
+    cluster_start(3, 3, NO_STORE);
+    create_septum("rows", "kind=durable");
+    create_septum("single", "kind=durable shards=6 replicas=0");
+    cluster.accepts = hold_back_one_copy;
+    myco_core_leave(core_of(2), 30000, set_flag, &has_left);
+    run_for(5000);
+    unsigned active_count = 0;
+    CORE_EACH_ACTIVE (replica, core_of(2)) active_count++;
+    ok(!has_left && active_count <= 6,
+        "a leaving node's ticks visit only the shards that it still has to hand over (%u)",
+        active_count);
+    cluster.accepts = NULL;
+    run_until(is_flag_set, &has_left, "the leave");
+    cluster_stop();
+}
+
+static void test_restart_at_memory_limit(void)
+{
+    bool has_left = false;
+    cluster_start(3, 3, NO_STORE);
+    uint64_t septum = create_septum("rows", "kind=durable shards=4 replicas=2");
+    struct reply reply = {0};
+    for (unsigned i = 0; i < 64;
+         i++) { /* The logs get too long for a replica to catch up from them. */
+        put_keys(0, septum, i, i + 1, 65536);
+        myco_core_del(core_of(0), septum, key_of(i), NULL, on_reply, &reply);
+        require(&reply, "delete a key");
+    }
+    myco_core_leave(core_of(2), 30000, set_flag, &has_left);
+    run_until(is_flag_set, &has_left, "the leave");
+    wipe_node(2);
+    cluster.nodes[2].options = (struct myco_core_options){
+        .memory_max = 64 * MIB, .measure_memory = measure_memory, .trim_memory = trim_nothing};
+    used_memory = 60 * MIB;
+    start_node(2);
+    run_for(10000);
+    unsigned in_sync_count = 0;
+    for (unsigned i = 0; i < 4; i++)
+        in_sync_count += septum_named(0, "rows")->shards[i].set.in_sync_count;
+    ok(myco_core_is_ready(core_of(2)) && in_sync_count == 12,
+        "a node that is short of memory receives empty shards, and becomes ready");
     cluster_stop();
 }
 
@@ -214,6 +282,8 @@ static void test_polls_leave_room(void)
     is_int(await(&reply), 0, "waiting polls do not count towards the limit of operations");
     myco_small_limits[MYCO_LIMIT_ID_OPERATIONS].value = 0;
     cluster_stop();
+#else
+    skip("the limits of this build are constants");
 #endif
 }
 
@@ -303,6 +373,8 @@ static void test_client_links(unsigned member_count)
 int main(void)
 {
     test_log_budget();
+    test_long_leave();
+    test_restart_at_memory_limit();
     test_many_watches();
     test_gap_for_idle_watches();
     test_polls_leave_room();

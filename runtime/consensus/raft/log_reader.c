@@ -198,7 +198,8 @@ static const char *read_record(
 }
 
 /* Returns whether the last segment is known to have been synced beyond its intact records, by the
- * meta file or because a later write has begun. */
+ * meta file or because a later write has begun. The records must continue exactly after the
+ * damaged one, because a torn write can show the sectors of a deleted log. */
 static bool was_synced_beyond(
     const struct myco_raft_log *log, uint64_t sequence, struct myco_slice bytes, size_t end)
 {
@@ -206,11 +207,15 @@ static bool was_synced_beyond(
     struct myco__raft_record later;
     if (meta->segment > sequence || (meta->segment == sequence && meta->synced_size > end))
         return true;
-    for (size_t offset = end + 1; offset < bytes.size; offset++)
-        if (read_header_at(bytes, offset, &later) && later.synced_size == offset &&
-            later.index > myco__raft_cache_last(&log->cache))
-            return true;
-    return false;
+    if (bytes.size - end < MYCO__RAFT_RECORD_HEADER_SIZE) return false;
+    (void)read_header_at(bytes, end, &later); /* Even a damaged header may have the right size. */
+    for (uint64_t offset = end, index = myco__raft_cache_last(&log->cache) + 2;; index++) {
+        offset += MYCO__RAFT_RECORD_HEADER_SIZE + (uint64_t)later.size;
+        if (offset > bytes.size || !read_header_at(bytes, (size_t)offset, &later) ||
+            later.index != index)
+            return false;
+        if (later.synced_size == offset) return true;
+    }
 }
 
 /* Loads all records of a segment. Only the last segment may end in an incomplete write. */

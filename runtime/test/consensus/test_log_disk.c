@@ -91,6 +91,19 @@ static void torn_tails(void)
     is_int(failures, 0, "the log opens after each of %u tears of an unsynced append", tears);
 }
 
+/* A power failure can lose the unsynced record of the log's progress. */
+static void rot_before_later_write(void)
+{
+    struct world world;
+    struct myco_err err;
+    size_t offset = crash_during_append(&world);
+    struct blob *meta = world_blob(&world.servers[0], "consensus/meta");
+    memcpy(meta->bytes.data, meta->bytes.data + 512, 512);
+    world_last_segment(&world.servers[0])->bytes.data[offset - 1] ^= 1;
+    is_int(reopen(&world, &err), MYCO_ECORRUPT, "a later write proves that a record was synced");
+    world_free(&world);
+}
+
 static void rot(void)
 {
     struct world world;
@@ -267,6 +280,7 @@ int main(void)
     goes_on_alone();
     torn_tails();
     rot();
+    rot_before_later_write();
     rotten_meta();
     lost_tail();
     failing_disk();

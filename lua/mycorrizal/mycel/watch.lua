@@ -301,8 +301,13 @@ return function(methods)
     task.serve(watch, has_work, work)
     local is_open = false
     local _ <close> = setmetatable({}, { __close = function() -- also when the task is cancelled
+      self.node.opening[watch] = nil
       if not is_open then watch:close() end
     end })
+    self.node.opening[watch] = function(reason, status)
+      watch.failure = { message = reason, code = status }
+      if watch.wake then watch.wake() end
+    end
     while not watch.ready and not watch.failure do wait_for_wake(watch) end
     is_open = not watch.failure
     if is_open then return watch end

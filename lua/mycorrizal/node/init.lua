@@ -46,7 +46,8 @@ local M <const> = {}
 --- outside the node's own Lua state
 ---@field private ask_policy (fun(kind: string, world: table): any, string?, string?)? the one in force; there, too
 ---@field private configured_policies table<string, myco.configured_policy>? by kind
----@field private lock_requests table<myco.lock, fun(state: table)> The callbacks of the requests that are waiting.
+---@field private opening table<table, fun(message: string, code: string)> For each lock or watch whose
+--- caller waits for its first callback, the function that ends that wait.
 ---@field private handle userdata
 ---@field private last_id string The ID when it was last read, which remains after the node has closed.
 ---@field private owned boolean this program opened it
@@ -174,9 +175,9 @@ function Node:close()
   if self.traces.on then task.shield(self.traces.stop, self.traces) end
   local is_closed <const>, message <const>, code <const> = task.shield(task.await, core.close, self.handle)
   -- The handles of a closed node have no more callbacks.
-  for lock, answer in pairs(self.lock_requests) do
-    self.lock_requests[lock] = nil
-    answer { code = "ECLOSED", message = "the node is closed" }
+  for handle, fail in pairs(self.opening) do
+    self.opening[handle] = nil
+    fail("the node is closed", "ECLOSED")
   end
   if not is_closed then return nil, message, code end
   return true
@@ -192,7 +193,7 @@ Node.__tostring = function(self) return ("node %s (%s)"):format(self.name, self.
 function M.new(handle, owned)
   local self = setmetatable(core.about(handle), Node)
   self.handle, self.owned, self.modules, self.writers, self.resources = handle, owned, {}, {}, {}
-  self.last_id, self.id, self.lock_requests = self.id, nil, {}
+  self.last_id, self.id, self.opening = self.id, nil, {}
   self.report_module_status = ignore_module_status
   self.traces = traces.new(self)
   self.mycel, self.cytoplasm = mycel.new(self), cytoplasm.new(self)

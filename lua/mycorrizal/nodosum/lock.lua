@@ -31,7 +31,7 @@ Lock.__tostring = function(self) return ("lock %s"):format(self.name) end
 --- busy for a moment.
 function Lock:unlock()
   belongings.untrack(self)
-  self.held, self.node.lock_requests[self] = false, nil
+  self.held, self.node.opening[self] = false, nil
   if self.handle then core.release(self.handle) end
   self.handle = nil
 end
@@ -79,11 +79,12 @@ local function ask(lock, node, permits, wait_ms, try, answer)
   local first = true
   local handle, message, code = core.lock(node.handle, lock.name, permits, try, wait_ms, function(state)
     if not first then return lost(lock) end
-    first, node.lock_requests[lock] = false, nil
+    first, node.opening[lock] = false, nil
     lock.held, lock.epoch, lock.fence = state.held, state.epoch, state.fence
     answer(state)
   end)
-  lock.handle, node.lock_requests[lock] = handle, handle and answer or nil
+  lock.handle = handle
+  node.opening[lock] = handle and function(reason, status) answer { message = reason, code = status } end or nil
   return handle and true, message, code
 end
 

@@ -15,6 +15,8 @@
 ---@field results footprint.different_result[]
 ---@field costs table<string, { change: "lower"|"higher", reason: string }> By "WORKLOAD: MEASURE".
 
+local READS_ARE_NOT_KEPT <const> = { change = "lower", reason = "Receipts omit the replies of reads." }
+
 ---@type table<string, footprint.differences>
 return {
   ["0.4.0"] = {
@@ -22,10 +24,19 @@ return {
       {
         condition = "full disk", verbs = "get count scan pipeline",
         before = "EUNAVAILABLE ITERATOR LOADING", after = "OK ENOTFOUND",
-        reason = "An unsettled write no longer blocks the reads that do not cover its keys.",
+        reason = "An unsettled write no longer blocks the calls that do not cover its keys.",
       },
     },
-    costs = {},
+    costs = {
+      ["takes: memory at rest"] = { change = "lower", reason = "Results are freed once the caller has them." },
+      ["takes: store bytes"] = { change = "lower", reason = "A snapshot replaces records that are mostly obsolete." },
+      ["redis-mixed: disk bytes"] = READS_ARE_NOT_KEPT,
+      ["redis-mixed: store bytes"] = READS_ARE_NOT_KEPT,
+      ["redis-interleaved: disk bytes"] = READS_ARE_NOT_KEPT,
+      ["redis-interleaved: store bytes"] = {
+        change = "higher", reason = "The log records are uploaded, where 0.4.0 uploaded a snapshot of the two keys.",
+      },
+    },
   },
   -- Nothing is listed, so that `scripts/compare-release --release=0.3.0 --build=0.4.0` shows what 0.4.0 has changed.
   ["0.3.0"] = {

@@ -36,15 +36,25 @@ local function put_and_get(septum, i)
   assert(septum:get(key(i // 3)))
 end
 
+-- The client only counts the lines of the replies, so that the node's instructions dominate.
 local function pipeline(preparation, commands)
   return function(cluster)
-    local client <const>, requests <const> = resp.connect(cluster.addresses[1].redis), {}
+    local client <close>, requests <const>, line_count = resp.connect(cluster.addresses[1].redis), {}, 0
     assert(client:ask("SET", table.unpack(preparation)) == "+OK")
-    for i, words in ipairs(commands) do requests[i] = resp.command(words) end
+    for i, words in ipairs(commands) do
+      requests[i], line_count = resp.command(words), line_count + (words[1] == "GET" and 2 or 1)
+    end
+    local connection <const> = assert(socket.connect(cluster.addresses[1].redis))
     local request <const> = table.concat(requests)
     return function()
-      client:send(request)
-      for _ in ipairs(commands) do assert(not client:read():find "^%-") end
+      local missing = line_count
+      connection:write(request)
+      while missing > 0 do
+        local bytes <const> = assert(connection:read())
+        local position = bytes:find("\n", 1, true)
+        assert(not bytes:find("-", 1, true), bytes)
+        while position do missing, position = missing - 1, bytes:find("\n", position + 1, true) end
+      end
     end
   end
 end

@@ -92,7 +92,11 @@ static void add_primary(struct core_replica *replica, struct core_pending_work *
     }
     if (core_outbox_has_entries(replica))
         CORE_WORK_IN_PROGRESS(work, "the outbox of %s is not delivered yet", septum->name);
-    core_work_due_in(work, core_expire_delay_ms(replica));
+    /* The sweep keeps returning to an entry that awaits a write-behind writer. That is no deadline,
+     * because writers run on real time, and may be closed. */
+    uint64_t retry_ms = septum->writer_count ? replica->expiry.retry_ms : 0;
+    if (!retry_ms || replica->expiry.index.earliest_ms > retry_ms)
+        core_work_due_in(work, core_expire_delay_ms(replica));
     if (septum->options.stream) core_partition_add_work(replica, work);
     if (strcmp(septum->name, CORE_TIMED_SEPTUM) == 0) core_timed_add_work(replica, work);
 }

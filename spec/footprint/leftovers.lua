@@ -8,8 +8,8 @@ local STEPS <const>, VALUE_SIZE <const> = 150, 100000
 
 ---@alias footprint.report fun(is_ok: boolean, text: string)
 
---- Returns the findings of one seed, each with a `name` and a `text`, and a description of the run. Any four
---- consecutive seeds delete in both ways, and one of them has three nodes.
+--- Returns the findings of one seed, each with a `name` and a `text`, and a description of the run.
+--- Even seeds delete the containers too, and every third seed has three nodes.
 ---@param subject footprint.subject
 ---@param seed integer
 ---@param steps integer?
@@ -18,7 +18,7 @@ local STEPS <const>, VALUE_SIZE <const> = 150, 100000
 function M.find(subject, seed, steps)
   local settings <const> = {
     seed = seed, steps = steps or STEPS, value_size = VALUE_SIZE, has_store = true, deletes_containers = seed % 2 == 0,
-    nodes = seed % 4 == seed // 4 % 2 and 3 or 1, modules = subject:has_module "redis" and { "redis" } or nil,
+    nodes = seed % 3 == 0 and 3 or 1, modules = subject:has_module "redis" and { "redis" } or nil,
   }
   local result <const> = subject:run("leftovers_scenario", settings)
   local shares <const> = {}

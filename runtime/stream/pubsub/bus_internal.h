@@ -369,6 +369,9 @@ void myco__count_missed_by_offline_peers(struct myco_bus *bus, struct myco_slice
 void myco__message_counts_on_peer_up(struct myco_bus *bus, struct myco__peer *peer);
 void myco__message_counts_send(
     struct myco_bus *bus, struct myco__peer *peer); /* Reports lost messages. */
+/* Passes what a reconnected peer has missed to those of its interests that have arrived. */
+void myco__missed_counts_restore(
+    struct myco_bus *bus, struct myco__peer *peer, bool has_all_interests);
 /* Saves a lost peer's subscriptions, to count the messages it misses. Call before freeing them. */
 void myco__loss_tracking_on_peer_down(struct myco_bus *bus, struct myco__peer *peer);
 void myco__message_counts_receive(struct myco_bus *bus, uint64_t from, struct myco_slice payload);

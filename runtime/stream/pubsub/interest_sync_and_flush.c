@@ -263,6 +263,8 @@ void myco__interest_receive(struct myco_bus *bus, uint64_t from, struct myco_sli
         apply_interest_item(bus, peer, &item);
     }
     if (flags & MYCO__INTEREST_RESET) myco__message_counts_send(bus, peer);
+    /* Only a message that is full can have a continuation. */
+    myco__missed_counts_restore(bus, peer, payload.size < MYCO_LIMIT(BUS_INTEREST_MESSAGE_BYTES));
     peer->received_serial = serial;
     peer->confirmed_serial = serial - 1; /* Forces an ack, even of a repeated update. */
     if (!send_ack(bus, peer)) myco_timer_start(&bus->retry_timer, SEND_RETRY_MS, 0);

@@ -52,13 +52,17 @@ static void stop_counting_missed(struct myco_bus *bus, struct offline_interest *
     offline->is_counting = false;
 }
 
+static void free_offline_interest(struct myco_bus *bus, struct offline_interest *offline)
+{
+    stop_counting_missed(bus, offline);
+    myco_list_remove(&offline->link);
+    myco_free(offline);
+}
+
 static void free_offline_interests(struct myco_bus *bus, struct myco__peer_counts *tally)
 {
-    for (struct myco_list *link; (link = myco_list_pop(&tally->offline_interests));) {
-        struct offline_interest *offline = MYCO_CONTAINER(link, struct offline_interest, link);
-        stop_counting_missed(bus, offline);
-        myco_free(offline);
-    }
+    MYCO_LIST_EACH_OF (struct offline_interest, offline, &tally->offline_interests, link)
+        free_offline_interest(bus, offline);
 }
 
 static void tally_free(struct myco_bus *bus, struct myco__peer_counts *tally)
@@ -154,8 +158,8 @@ void myco__loss_tracking_on_peer_down(struct myco_bus *bus, struct myco__peer *p
 {
     struct myco__peer_counts *peer_counts = peer->message_counts;
     size_t interest_count = 0;
-    if (!peer->interest_count) return; /* Keep the subscriptions saved at the last disconnect. */
-    free_offline_interests(bus, peer_counts);
+    /* The subscriptions saved at the last disconnect are kept, if they have not arrived again. */
+    if (!peer->interest_count) return;
     peer_counts->offline_since_ms = myco_now_ms(bus->env);
     MYCO_MAP_EACH (struct myco__interest, first, &peer->interests)
         for (struct myco__interest *interest = first;
@@ -191,6 +195,15 @@ static bool write_message_counts(const struct myco__peer_counts *tally, struct m
     return has_unacked;
 }
 
+/* For a TALLY that could not be sent. It may overstate the gap, but missed counts are retried. */
+static void count_unacked_as_missed(struct myco__peer_counts *tally)
+{
+    MYCO_LIST_EACH_OF (struct offline_interest, offline, &tally->offline_interests, link) {
+        offline->missed += offline->unacked;
+        offline->unacked = 0;
+    }
+}
+
 /* Tells a reconnected peer how many messages were unacknowledged or unsent, so that it can report
  * gaps. They count as unacknowledged until its next ack, as this report may be lost too. */
 void myco__message_counts_send(struct myco_bus *bus, struct myco__peer *peer)
@@ -203,17 +216,24 @@ void myco__message_counts_send(struct myco_bus *bus, struct myco__peer *peer)
     if ((has_unacked || peer_counts->sent != peer_counts->reported) && peer_accepts_counts) {
         if (!myco__bus_send(bus, peer->id, MYCO_MESSAGE_TALLY, &payload))
             peer_counts->reported = peer_counts->sent;
+        else
+            count_unacked_as_missed(peer_counts);
     } else {
         myco_buf_free(&payload);
     }
+}
+
+void myco__missed_counts_restore(
+    struct myco_bus *bus, struct myco__peer *peer, bool has_all_interests)
+{
     MYCO_LIST_EACH_OF (
-        const struct offline_interest, offline, &peer_counts->offline_interests, link) {
+        struct offline_interest, offline, &peer->message_counts->offline_interests, link) {
         struct myco__interest *interest = myco__interest_find(
             bus, &peer->interests, offline_pattern(offline), offline_queue_name(offline));
         if (interest && offline->missed) myco__credit_add_missed(bus, interest, offline->missed);
         if (interest) interest->credit.sent_count += offline->unacked;
+        if (interest || has_all_interests) free_offline_interest(bus, offline);
     }
-    free_offline_interests(bus, peer_counts);
 }
 
 static void report_lost_messages(

@@ -24,6 +24,12 @@ return {
     },
   },
   {
+    name = "limits-random", minutes = 10, is_estimated = true,
+    about = "Simulator runs with tiny internal windows, queues and batches, with new seeds",
+    reads = "",
+    commands = { { "scripts/sim-campaign -l -n 1200", background = true } },
+  },
+  {
     name = "model", minutes = 3, is_estimated = true,
     about = "Random programs over the whole API, through each binding, judged by one model",
     reads = "",

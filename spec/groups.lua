@@ -55,13 +55,16 @@ local groups <const> = {
     tests = "check:cppcheck check:musl",
   },
   {
-    name = "simulator", minutes = 4, about = "600 swarm runs, and the fixed seeds of swarm runs and of diskless mode",
+    name = "simulator", minutes = 4.5, is_estimated = true,
+    about = "660 swarm runs, 60 of them with small limits, and the fixed seeds of swarm runs and of diskless mode",
     reads = "",
     tests = "sim:--swarm* sim:--diskless*",
     commands = {
       -- Pairs of the rare features need thousands of seeds. spec/seeds.txt has runs with them.
       { "scripts/sim-campaign -n 600 -s 70000 -- --swarm"
         .. " --without lasting-faults,topology,lost-voter,lost-objects,small-limits", background = true },
+      { "scripts/sim-campaign -l -n 60 -s 200 -- --without lasting-faults,topology,lost-voter,lost-objects",
+        background = true },
     },
   },
   {

@@ -33,9 +33,6 @@ return {
       ["redis-mixed: disk bytes"] = READS_ARE_NOT_KEPT,
       ["redis-mixed: store bytes"] = READS_ARE_NOT_KEPT,
       ["redis-interleaved: disk bytes"] = READS_ARE_NOT_KEPT,
-      ["redis-interleaved: store bytes"] = {
-        change = "higher", reason = "The log records are uploaded, where 0.4.0 uploaded a snapshot of the two keys.",
-      },
     },
   },
   -- Nothing is listed, so that `scripts/compare-release --release=0.3.0 --build=0.4.0` shows what 0.4.0 has changed.

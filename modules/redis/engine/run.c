@@ -5,7 +5,7 @@
  * runs also see uncommitted writes, and reply once their record or, if they wrote nothing, the data
  * they read is committed (as in core/serve/atomic_update_apply.c).
  *
- * The record's receipt has the replies for a caller that loses them, but not those of reads. Reads
+ * The record's receipt has the replies for a caller that loses them, but no large one of a read. Reads
  * before the first write become a run of their own, and the caller repeats those after the last.
  * A read between two writes cannot be repeated in its place, so a large reply becomes an error. */
 #include "redis/engine/run.h"
@@ -30,6 +30,7 @@
 #define INITIAL_REPLY_SIZE       1000                /* small enough for malloc's caches */
 #define WORK_UNITS_PER_ITERATION 1000000 /* units of work per event-loop iteration: about 10 ms */
 #define KEPT_READ_BYTES_MAX      64
+#define LEADING_READ_BYTES_MAX   512 /* Fewer bytes cost less to keep than a second request. */
 #define LOST_REPLY               "-TRYAGAIN reply was lost\r\n"
 #define NO_COMMAND_LIMIT         UINT32_MAX
 
@@ -142,7 +143,7 @@ static bool note_reply(
 {
     struct redis_kept_reply *kept = &run->kept;
     if (has_effect) {
-        if (!kept->command_bytes && reply_start > KEPT_READ_BYTES_MAX) return false;
+        if (!kept->command_bytes && reply_start > LEADING_READ_BYTES_MAX) return false;
         kept->reply_size = run->reply.size;
         kept->command_bytes = command_end;
     } else if (kept->command_bytes && run->reply.size - reply_start > KEPT_READ_BYTES_MAX) {

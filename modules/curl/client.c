@@ -126,18 +126,26 @@ static bool set_path_option(CURL *easy, CURLoption option, const char *path)
     return path == NULL || path[0] == '\0' || curl_easy_setopt(easy, option, path) == CURLE_OK;
 }
 
-/* Replaces libcurl's empty store. Like libcurl, accepts an intermediate CA as a trust anchor. */
+static bool set_empty_store(SSL_CTX *context)
+{
+    X509_STORE *store = X509_STORE_new();
+    if (store != NULL) SSL_CTX_set_cert_store(context, store);
+    return store != NULL;
+}
+
+/* Verifies with the shared store. Some versions of libcurl change the context's store after this
+ * callback, so that is an empty one. Like libcurl, accepts an intermediate CA as a trust anchor. */
 static CURLcode on_tls_context(CURL *easy, void *context, void *data)
 {
     struct myco_curl_transfer *transfer = data;
-    X509_STORE *store = X509_STORE_new();
     (void)easy;
-    if (store == NULL) return CURLE_OUT_OF_MEMORY;
-    SSL_CTX_set_cert_store(context, store);
+    if (!set_empty_store(context)) return CURLE_OUT_OF_MEMORY;
     X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(context), X509_V_FLAG_PARTIAL_CHAIN);
-    return myco_tls_trust_cas(context, transfer->ca_file, &transfer->ca_error)
-               ? CURLE_SSL_CACERT_BADFILE
-               : CURLE_OK;
+    if (myco_tls_trust_cas(context, transfer->ca_file, &transfer->ca_error))
+        return CURLE_SSL_CACERT_BADFILE;
+    bool is_set = SSL_CTX_set1_verify_cert_store(context, SSL_CTX_get_cert_store(context)) &&
+                  SSL_CTX_set1_chain_cert_store(context, SSL_CTX_get_cert_store(context));
+    return is_set && set_empty_store(context) ? CURLE_OK : CURLE_OUT_OF_MEMORY;
 }
 
 static bool curl_uses_our_openssl(void)

@@ -115,6 +115,7 @@ static uint64_t hash_system_ca_state(void)
 {
     char buffer[MYCO_INSTALLED_PATH_MAX];
     const char *file = myco_os_getenv("SSL_CERT_FILE"), *directory = myco_os_getenv("SSL_CERT_DIR");
+    if (directory && strpbrk(directory, myco_os_is_windows ? ";" : ":")) return 0; /* Not cached */
     if (!file) file = myco_fallback_ca_file(buffer);
     return myco_hash_mix(hash_file_state(file ? file : X509_get_default_cert_file()),
         hash_file_state(directory ? directory : X509_get_default_cert_dir()));

@@ -37,6 +37,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "route/route_private.h"
+#include "wire/message.h"
 
 #define HIGHER_ID_OPEN_DELAY_MS    500 /* The node with the higher ID waits, so only one sends OPEN. */
 #define OPEN_BACKOFF_MS            100 /* The first delay between OPEN attempts. It doubles each time. */
@@ -420,6 +421,8 @@ static void close_unreachable(struct myco_route *route)
     for (size_t i = 0; i < lost_count; i++) {
         struct myco__peer *peer = myco__route_find_peer(route, lost_ids[i]);
         if (!peer || !myco__session_is_up(peer)) continue;
+        /* No publish would dial the peer, because its subscriptions end with the session. */
+        if (route->links_leaves_on_demand) myco__note_demand(route, peer, MYCO_MESSAGE_PUBLISH);
         if (peer->was_session_attempted)
             myco__session_reset(route, peer, MYCO_DOWN_RESET, 0);
         else

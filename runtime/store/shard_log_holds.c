@@ -82,7 +82,7 @@ struct myco_log_hold *myco_shard_retain_log(
     struct myco_log_hold *hold = shard->hold_count ? hold_of(shard->holds.next) : NULL;
     if (offset < shard->log.base) offset = shard->log.base;
     if (hold && hold->reader == UNKNOWN_READER && hold->offset <= offset &&
-        hold->expires_ms >= expires_ms)
+        hold->offset >= shard->hold_floor && hold->expires_ms >= expires_ms)
         return hold;
     hold = myco_shard_hold_log(shard, UNKNOWN_READER, offset);
     hold->expires_ms = expires_ms + duration_ms / 8;

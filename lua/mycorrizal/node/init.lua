@@ -167,8 +167,9 @@ function Node:close()
   if not self.owned then return nil, "only the program that opened this node can close it", "EDENIED" end
   task.shield(task.await, workers.drain, self.jobs)
   while next(self.writers) do (next(self.writers) --[[@as myco.writer]]):close() end
-  for _, resource in ipairs(session_resources.list_on_node(self)) do
-    if resource.on_node_close then resource:on_node_close() end
+  local resources <const> = session_resources.list_on_node(self)
+  for _, resource in ipairs(resources) do
+    if resource.on_node_close then resource:on_node_close(resources) end
   end
   task.shield(task.yield) -- Cancelled tasks unwind, and on_lost handlers start, while the node is open.
   if not core.is_open(self.handle) then return true end

@@ -296,9 +296,15 @@ local function has_other_handler(consumer)
   end
 end
 
+--- Closes all ordered consumers of the node at once, so that they share one wait for their handlers.
+---@param closing table The resources of the node.
 ---@private
-function Consumer:on_node_close()
-  local deadline_ms <const> = loop.now_ms() + NODE_CLOSE_WAIT_MS
+function Consumer:on_node_close(closing)
+  closing.deadline_ms = closing.deadline_ms or loop.now_ms() + NODE_CLOSE_WAIT_MS
+  local deadline_ms <const> = closing.deadline_ms
+  for _, resource in ipairs(next(self.handlings) and closing or {}) do
+    if resource.shares_order then resource:close() end
+  end
   self:close()
   while self.handle and has_other_handler(self) and loop.now_ms() < deadline_ms do task.shield(task.sleep, "5ms") end
   release(self)

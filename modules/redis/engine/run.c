@@ -146,7 +146,8 @@ static bool note_reply(
         if (!kept->command_bytes && reply_start > LEADING_READ_BYTES_MAX) return false;
         kept->reply_size = run->reply.size;
         kept->command_bytes = command_end;
-    } else if (kept->command_bytes && run->reply.size - reply_start > KEPT_READ_BYTES_MAX) {
+    } else if (kept->command_bytes && run->reply.size - reply_start > KEPT_READ_BYTES_MAX &&
+               run->reply.data[reply_start] != '-') {
         myco_buf_u32(&kept->large_reads, (uint32_t)reply_start);
         myco_buf_u32(&kept->large_reads, (uint32_t)(run->reply.size - reply_start));
     }

@@ -123,7 +123,9 @@ enum backup_rewrite_reason backup_shard_rewrite_reason(
         if (mark->reason > strongest) strongest = mark->reason;
         first_section = i;
     }
-    if (strongest != BACKUP_REASON_NONE) *from = export_start_offset(shard, first_section);
+    /* A full rewrite needs a snapshot, because the same records would form an equally sparse object. */
+    if (strongest != BACKUP_REASON_NONE)
+        *from = strongest == BACKUP_REASON_FULL ? 0 : export_start_offset(shard, first_section);
     return strongest;
 }
 

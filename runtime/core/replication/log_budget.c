@@ -47,7 +47,7 @@ void core_log_budget_check(struct myco_core *core)
                 min_u64(size, MYCO_SHARD_TAIL_SIZE_MAX >> i);
     }
     unsigned recent = halvings_to_fit(totals[1], budget);
-    unsigned others = halvings_to_fit(totals[0], budget - totals[1][recent]);
+    unsigned others = max_u32(recent, halvings_to_fit(totals[0], budget - totals[1][recent]));
     MYCO_MAP_EACH (struct core_replica, replica, &core->replicas) {
         size_t size =
             MYCO_SHARD_TAIL_SIZE_MAX >> (now_ms < replica->log_recent_until_ms ? recent : others);

@@ -34,7 +34,7 @@
 #define VALUE_WATCHER_GRACE_MS 60000u /* How long a watcher may take to request its next page. */
 #define FAILOVER_GRACE_MS      5000u  /* How long watchers may take to find a new primary. */
 /* A poll returns after it has skipped a quarter of the log that every replica retains. */
-#define SKIPPED_BYTES_MAX     (64u * 1024)
+#define SKIPPED_TAIL_DIVISOR  4
 #define RECORD_OVERHEAD_BYTES 256
 
 #define HOLD_MS 10000u /* How long the log is held for a watcher's next poll. */
@@ -56,7 +56,7 @@ struct core_parked_watch {
     uint64_t notified_offset; /* The last record passed to core_watch_on_commit(). */
     uint64_t skipped_bytes;
     uint32_t index, name_tag;
-    bool has_changes, keys_only, is_page_full;
+    bool has_changes, keys_only, is_for_group, is_page_full;
     struct myco_buf prefix;
 };
 
@@ -247,6 +247,10 @@ static bool try_respond(struct core_parked_watch *parked, bool is_due)
         myco_state_visible_septum(parked->core->state, parked->septum);
     bool was_resharded = current && current->id > parked->septum; /* Resharded: no more changes. */
     bool must_respond = rc || event_count || is_initial || is_due || was_resharded;
+    /* The group's watches poll for these changes next, and a handover must wait for them. */
+    if (parked->is_for_group && parked->hold && event_count)
+        myco_shard_retain_log(parked->shard, parked->hold->offset, HANDOVER_POLL_MS_MAX)
+            ->responded_ms = myco_now_ms(parked->core->env);
     if (must_respond) {
         await_next_poll(parked);
         send_result(parked, rc, myco_buf_unchecked_slice(&out));
@@ -268,6 +272,7 @@ int core_serve_watch(struct core_replica *replica, const struct core_request *re
     parked->caller.id_out = NULL;
     parked->shard = replica->shard;
     parked->keys_only = keys_only;
+    parked->is_for_group = is_for_group;
     parked->name_tag = request->fields.watch.name_tag;
     parked->septum = replica->septum;
     parked->index = replica->index;
@@ -325,8 +330,9 @@ static void respond_to_parked_watches(struct core_replica *replica, enum poll_se
         bool is_disconnected = node && !core_peer_is_up(core, node);
         if (selection == POLLS_WITH_CHANGES && !parked->has_changes) continue;
         skip_to(replica, parked, myco_shard_applied_offset(replica->shard));
-        bool is_due = selection == ALL_POLLS || now_ms >= parked->deadline_ms ||
-                      parked->skipped_bytes >= SKIPPED_BYTES_MAX;
+        bool is_due =
+            selection == ALL_POLLS || now_ms >= parked->deadline_ms ||
+            parked->skipped_bytes > myco_shard_tail_size(replica->shard) / SKIPPED_TAIL_DIVISOR;
         if (is_disconnected) await_next_poll(parked);
         if (is_disconnected || try_respond(parked, is_due)) cancel_parked_watch(parked);
     }

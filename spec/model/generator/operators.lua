@@ -119,7 +119,9 @@ function M.start_cluster(g, options)
   while not is_quiet and #operations < 8 do
     operations[#operations + 1] = g:pick(g.has_faults and g:chance(65) and FAULTS or PLANNED)
   end
-  if options.is_wide then operations = { false, maintain, drain, reshard, reshard, activate, restart, store_outage } end
+  if options.is_wide then
+    operations = { false, maintain, drain, reshard, reshard, activate, restart, store_outage, partition, crash }
+  end
   for name, value in pairs(options.cluster or {}) do
     args[name] = value
   end

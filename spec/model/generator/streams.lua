@@ -10,7 +10,8 @@ function M.setup(g)
   g.streams, g.groups, g.producers = {}, {}, {}
   for i, name in ipairs(STREAMS) do
     local partitions <const> = g:pick { 1, 1, 2, 3 }
-    local retention <const> = g:option(
+    -- The long programs must use every option, and roll-ups need this one.
+    local retention <const> = g.is_wide and g:maybe(30, "rollup=yes") or g:option(
       i == 1 and 25 or 70,
       "entries=" .. 8 * partitions,
       "ttl=1h",

@@ -77,7 +77,9 @@ void sim_object_level_run_seed(const struct sim_options *options, struct sim_out
             lose_all_and_verify(world, writers, loss);
         if (!world->violation[0] && options->seed % 8 == 1) check_orphan_collection(world, writers);
     }
-    if (!world->violation[0] && !sim_writers_acked_count(writers))
+    /* The faults of single requests can cover all three rounds. */
+    if (!world->violation[0] && !sim_writers_acked_count(writers) &&
+        !sim_has_feature(world, SIM_STORE_REQUESTS))
         sim_fail(world, "nothing was ever acknowledged at level object");
     sim_finish_run(world, outcome);
     if (!options->quiet) sim_writers_report(writers, stdout);

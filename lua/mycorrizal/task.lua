@@ -178,16 +178,16 @@ end
 local function is_inline(task) return task.parent and task.parent.co == task.co end
 
 -- Ends a task whose error struck outside its function, for example because no memory was left.
-function scheduler.on_crash(task, message)
+local function end_crashed(task, message)
   task.status, task.error = note_overrun(task) and "cancelled" or "failed", message
   task.traceback = debug.traceback(task.co, tostring(message))
   cancel_children(task)
   tell_end(task)
-  if is_inline(task) then scheduler.on_crash(task.parent, message) end
+  if is_inline(task) then end_crashed(task.parent, message) end
 end
 
 -- The coroutine is closed, so the tasks that shared it wait for their children in a new one.
-function scheduler.on_closed(task, is_clean, raised)
+local function end_closed(task, is_clean, raised)
   local tasks <const> = { task }
   while is_inline(tasks[#tasks]) do tasks[#tasks + 1] = tasks[#tasks].parent end
   local outcome <const> = (is_clean or raised == CANCELED) and { cancelled = true } or { message = raised }
@@ -201,6 +201,8 @@ function scheduler.on_closed(task, is_clean, raised)
   for _, ending in ipairs(tasks) do ending.co = co end
   scheduler.start(task)
 end
+
+scheduler.on_crash, scheduler.on_closed = end_crashed, end_closed
 
 local function inherit_abort(ended)
   local task <const> = state.current

@@ -128,7 +128,7 @@ function Nodosum:campaign(name, handlers, options)
   election.state = { name = name, held = false, epoch = 0, leader = "" }
   local priority <const>, labels <const> = options.priority, label_text(options.labels)
   local cooldown_ms <const> = text.optional_ms(options, "cooldown")
-  function election.enter()
+  election.enter = function()
     return core.campaign(
       self.node.handle, name, priority, labels, cooldown_ms, function(state) on_state(election, state) end)
   end

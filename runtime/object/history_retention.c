@@ -295,18 +295,13 @@ static void limit_pending_object_deletions(struct myco_chain *chain)
 }
 
 /* Returns the date of the newest manifest, plus its age. A directory dates its files by a wall clock
- * that may have jumped, so a date past the trusted time needs an older manifest to confirm it. */
+ * that may have jumped, so the trusted time limits the result. */
 static uint64_t store_time_ms(const struct prune_sweep *sweep)
 {
     struct myco_env *env = sweep->chain->store->env;
-    const struct listed_manifest *older = &sweep->manifests[sweep->manifest_count - 1];
-    uint64_t newest_ms = older->modified_ms, limit_ms = myco_trusted_wall_ms(env);
+    uint64_t newest_ms = sweep->manifests[sweep->manifest_count - 1].modified_ms;
     uint64_t age_ms = myco_now_ms(env) - sweep->chain->committed_at_ms;
-    while (older > sweep->manifests && older->modified_ms + STORE_CLOCK_STEADY_MS > newest_ms)
-        older--;
-    if (older->modified_ms + STORE_CLOCK_STEADY_MS <= newest_ms)
-        limit_ms = max_u64(limit_ms, older->modified_ms + age_ms);
-    return min_u64(newest_ms + age_ms, limit_ms + STORE_CLOCK_STEADY_MS);
+    return min_u64(newest_ms + age_ms, myco_trusted_wall_ms(env) + STORE_CLOCK_STEADY_MS);
 }
 
 static void plan_deletions(struct prune_sweep *sweep, const struct myco_sweep_options *options)

@@ -291,7 +291,10 @@ static void test_gc_with_wrong_clock(void)
     ok(exists("d/1/1-1"), "one manifest with a wrong date does not end the grace");
     myco_sim_run_for(world.sim, 61000);
     collect(chain, store);
-    ok(!exists("d/1/1-1"), "the store's clock counts once it has kept its time for a minute");
+    ok(exists("d/1/1-1"), "nor do manifests that confirm each other's wrong date");
+    world.env->agreed_clock_offset_ms += (uint64_t)year_ms;
+    collect(chain, store);
+    ok(!exists("d/1/1-1"), "the store's clock counts once the cluster's time agrees");
     myco_sim_jump_wall_clock(world.sim, 0, -year_ms);
     reset(&result);
     myco_chain_free(chain);

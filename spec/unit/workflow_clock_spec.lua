@@ -25,4 +25,18 @@ describe("a workflow's clock", function()
     assert.is_true(due <= now)
     assert.is_nil((clock.wait("0 0 1 1 *", now, function() return true end)), "it is over meanwhile")
   end)
+
+  it("does not wait for a last run that a wrong clock dated a year ahead", function()
+    local task <const> = require "mycorrizal.task"
+    local wall_ms <const>, sleep <const> = loop.wall_ms, task.sleep
+    finally(function() loop.wall_ms, task.sleep = wall_ms, sleep end)
+    local start_ms <const> = 500000 * HOUR_MS + 1000
+    local now_ms = start_ms
+    loop.wall_ms = function() return now_ms end
+    task.sleep = function(seconds) now_ms = now_ms + seconds * 1000 end
+    local function is_late() return now_ms > start_ms + 3 * HOUR_MS end
+    assert.equal(500001 * HOUR_MS, clock.wait("0 * * * *", start_ms + 365 * 24 * HOUR_MS, is_late))
+    now_ms = now_ms - 1000
+    assert.equal(500002 * HOUR_MS, clock.wait("0 * * * *", 500001 * HOUR_MS, is_late), "a small step repeats no run")
+  end)
 end)

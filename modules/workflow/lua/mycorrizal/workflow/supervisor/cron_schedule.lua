@@ -9,10 +9,11 @@ local task <const> = require "mycorrizal.task"
 local M <const> = {}
 
 local SLEEP_MAX_MS <const> = 30000 -- Limits each sleep, because the wall clock may change meanwhile.
+local STEP_BACK_MAX_MS <const> = 60000 -- After a smaller step back of the wall clock, no run is repeated.
 
 M.check, M.next = cron.is_valid, cron.next
 
---- Waits until the first scheduled time after `last_ms`.
+--- Waits until the first scheduled time after `last_ms`, or after now if a wrong clock put `last_ms` in the future.
 ---@param schedule string
 ---@param last_ms integer
 ---@param is_cancelled fun(): boolean Is polled during the wait.
@@ -23,7 +24,9 @@ function M.wait(schedule, last_ms, is_cancelled)
   local due_ms, message, code = M.next(schedule, last_ms)
   if not due_ms then return nil, message, code end
   while not is_cancelled() do
-    local remaining_ms = due_ms - loop.wall_ms()
+    local now_ms <const> = math.floor(loop.wall_ms())
+    if last_ms > now_ms + STEP_BACK_MAX_MS then return M.wait(schedule, now_ms, is_cancelled) end
+    local remaining_ms = due_ms - now_ms
     if remaining_ms <= 0 then return due_ms end
     task.sleep(math.min(remaining_ms, SLEEP_MAX_MS) / 1000)
   end

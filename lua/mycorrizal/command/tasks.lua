@@ -17,7 +17,8 @@ local function describe(running, now_ms)
   local frames <const>, root = {}, running
   while root.parent do root = root.parent end
   for line in debug.traceback(running.co):gmatch "\n\t([^\n]+)" do
-    if not line:find "^%[C%]" and not line:find "mycorrizal/task%.lua" and not line:find "^%(%.%.%.tail" then
+    local is_scheduler <const> = line:find "mycorrizal/task%.lua" or line:find "util/scheduler%.lua"
+    if not line:find "^%[C%]" and not is_scheduler and not line:find "^%(%.%.%.tail" then
       frames[#frames + 1] = line:gsub("%S*/lua/mycorrizal/", "mycorrizal/")
     end
   end

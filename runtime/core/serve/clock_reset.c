@@ -21,6 +21,7 @@ static int log_lead(struct core_replica *replica, uint64_t lead_ms)
 
 void core_clock_reset(struct myco_core *core, myco_result_cb cb, void *data)
 {
+    MYCO_STARTS(cb, data);
     struct myco_result result = {0};
     uint64_t wall_ms = myco_trusted_wall_ms(core->env), logged_count = 0;
     if (!myco_state_feature(core->state, MYCO_FEATURE_AGREED_CLOCK))

@@ -293,7 +293,8 @@ static void print_json(const struct recover_context *recover, const char *failur
         myco_buf_printf(&out, ",\"hyphae\":%u,\"lost\":%u}", septum->options.shard_count,
             count_lost_shards(recover, septum));
     }
-    myco_buf_printf(&out, "],\"obstacle\":");
+    myco_buf_printf(
+        &out, "],\"lost_records\":%s,\"obstacle\":", recovery->has_lost_records ? "true" : "false");
     myco_buf_json(&out, failure, strlen(failure));
     myco_buf_printf(&out, ",\"recovered\":%s}\n", recover->dry_run || *failure ? "false" : "true");
     fwrite(out.data, 1, out.size, stdout);
@@ -309,6 +310,11 @@ static int recover_cluster(struct recover_context *recover, struct myco_err *err
     rc = check_members_stopped(recover, err);
     if (rc == 0) rc = check_voters(recover, err);
     if (rc == 0 && !recover->json) print_lost_shards(recover, false);
+    if (rc == 0 && recover->recovery.has_lost_records && !recover->confirmed && !recover->dry_run)
+        rc = myco_err(err, MYCO_ECORRUPT,
+            "the end of the consensus log is lost, and recovery deletes the data of the septa that "
+            "it created: recover a voter with an intact log, or copy this directory and pass "
+            "--yes");
     if (rc == 0 && !recover->dry_run) {
         myco_state_recover(recover->state, recover->lost_ids, recover->lost_id_count);
         rc = myco_raft_log_recover(recover->raft_log, &recover->recovery, err);
@@ -327,7 +333,7 @@ static const struct myco_option recover_option_table[] = {
         .doc = "names of all other voters; they are banned from rejoining"},
     {"yes", MYCO_OPTION_BOOL, FIELD(confirmed),
         .doc = "confirm that unresponsive members are permanently lost, and are not still running "
-               "behind a network partition"},
+               "behind a network partition; also accept the loss of a damaged log's end"},
     {"dry_run", MYCO_OPTION_BOOL, FIELD(dry_run),
         .doc = "show the node's state and the planned changes without changing anything"},
     {"json", MYCO_OPTION_BOOL, FIELD(json), .doc = "print the result as one line of JSON"}, {0}};

@@ -197,16 +197,11 @@ static const char *read_record(
     return NULL;
 }
 
-/* Returns whether the last segment is known to have been synced beyond its intact records, by the
- * meta file or because a later write has begun. The records must continue exactly after the
- * damaged one, because a torn write can show the sectors of a deleted log. */
-static bool was_synced_beyond(
-    const struct myco_raft_log *log, uint64_t sequence, struct myco_slice bytes, size_t end)
+/* Returns whether the records continue exactly after the damaged one at `end`, up to a later write. */
+static bool continues_to_later_write(
+    const struct myco_raft_log *log, struct myco_slice bytes, size_t end)
 {
-    const struct myco__raft_meta *meta = &log->store.saved;
     struct myco__raft_record later;
-    if (meta->segment > sequence || (meta->segment == sequence && meta->synced_size > end))
-        return true;
     if (bytes.size - end < MYCO__RAFT_RECORD_HEADER_SIZE) return false;
     (void)read_header_at(bytes, end, &later); /* Even a damaged header may have the right size. */
     for (uint64_t offset = end, index = myco__raft_cache_last(&log->cache) + 2;; index++) {
@@ -216,6 +211,30 @@ static bool was_synced_beyond(
             return false;
         if (later.synced_size == offset) return true;
     }
+}
+
+/* Returns whether a write began after the damage at `end`, which had therefore been synced. A torn
+ * write can show the sectors of a deleted log, so a record counts only if it continues the damaged
+ * one, or if it has a possible index and intact records lead from it to the end of the file. */
+static bool has_later_write(const struct myco_raft_log *log, struct myco_slice bytes, size_t end)
+{
+    if (continues_to_later_write(log, bytes, end)) return true;
+    uint64_t next_index = myco__raft_cache_last(&log->cache) + 1;
+    struct myco__raft_record record;
+    for (size_t start = end + 1; start < bytes.size; start++) {
+        if (!read_header_at(bytes, start, &record) || record.synced_size != start) continue;
+        uint64_t index_max = next_index + (start - end) / MYCO__RAFT_RECORD_HEADER_SIZE;
+        if (log->cache.count > 0 && (record.index < next_index || record.index > index_max))
+            continue;
+        struct segment_end_offsets extent = {start, start};
+        while (read_record(bytes, extent, &record) == NULL) {
+            extent.end += MYCO__RAFT_RECORD_HEADER_SIZE + (uint64_t)record.size;
+            extent.synced = record.synced_size;
+        }
+        if (extent.end == bytes.size) return true;
+        start = (size_t)extent.end;
+    }
+    return false;
 }
 
 /* Loads all records of a segment. Only the last segment may end in an incomplete write. */
@@ -236,8 +255,11 @@ static int load_records(struct log_loader *loader, const char *path, struct myco
         *extent = (struct segment_end_offsets){body_offset + record.size, record.synced_size};
     }
     if (!is_last) return damage ? corruption_error(loader, path, extent->end, damage) : 0;
-    log->has_lost_records = was_synced_beyond(log, file->sequence, bytes, (size_t)extent->end);
-    if (!log->has_lost_records || log->is_recovering) return 0;
+    const struct myco__raft_meta *meta = &log->store.saved;
+    bool is_in_middle = has_later_write(log, bytes, (size_t)extent->end);
+    log->has_lost_records = is_in_middle || meta->segment > file->sequence ||
+                            (meta->segment == file->sequence && meta->synced_size > extent->end);
+    if (!log->has_lost_records || (log->is_recovering && !is_in_middle)) return 0;
     return corruption_error(loader, path, extent->end,
         damage ? damage
                : "the log is truncated: records that had been synced to disk are missing from its "
@@ -349,7 +371,7 @@ static int discard_corrupt_snapshot(struct log_loader *loader, int segments_stat
         return corruption_error(loader, path, 0, "the snapshot has a wrong checksum");
     MYCO_WARN(log->env->log, "consensus", "replaying the log instead of its corrupted snapshot",
         "file=%s", path);
-    int status = log->disk->ops->remove(log->disk, path);
+    int status = log->is_recovering ? 0 : log->disk->ops->remove(log->disk, path);
     return status ? myco_disk_err(loader->err, status, log->disk, path, "delete a snapshot") : 0;
 }
 
@@ -447,8 +469,7 @@ int myco__raft_load(struct myco_raft_log *log, struct myco__raft_snapshot *snaps
         status = snapshot->index == 0 ? check_first_entry(&loader)
                                       : reconcile_with_snapshot(&loader, snapshot);
     if (status == 0) status = check_or_replace_term(&loader);
-    if (status == 0 && (!log->is_recovering || loader.has_lost_term))
-        status = rewrite_meta(&loader);
+    if (status == 0 && !log->is_recovering) status = rewrite_meta(&loader);
     log->store.next_index = myco__raft_cache_last(&log->cache) + 1;
     myco_free(loader.segments.items);
     myco_free(loader.snapshots.items);

@@ -319,6 +319,7 @@ void myco__raft_delete_next_file(struct myco_raft_log *log)
 void myco__raft_queue_delete(struct myco_raft_log *log, const char *path)
 {
     struct myco__raft_disk_state *store = &log->store;
+    if (log->is_recovering) return; /* The next startup finds the file again. */
     store->obsolete =
         myco_realloc(store->obsolete, (store->obsolete_count + 1) * sizeof *store->obsolete);
     snprintf(store->obsolete[store->obsolete_count++], MYCO__RAFT_PATH_MAX, "%s", path);

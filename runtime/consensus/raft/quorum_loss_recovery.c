@@ -66,6 +66,18 @@ int myco_raft_log_recover_open(const struct myco_raft_log_options *options,
     return 0;
 }
 
+/* The meta file may be missing, or corrupt and too long. */
+static int store_term(struct myco_raft_log *log, uint64_t term)
+{
+    char path[MYCO__RAFT_PATH_MAX];
+    int status = 0;
+    myco__raft_meta_path(log, path);
+    if (log->store.meta == NULL)
+        status = log->disk->ops->open(log->disk, path, MYCO_DISK_CREATE, &log->store.meta, NULL);
+    if (status == 0) status = myco__raft_store_vote(log, term, 0);
+    return status ? status : log->disk->ops->truncate(log->store.meta, MYCO__RAFT_META_SIZE);
+}
+
 int myco_raft_log_recover(
     struct myco_raft_log *log, const struct myco_raft_log_recovery *recovery, struct myco_err *err)
 {
@@ -78,7 +90,7 @@ int myco_raft_log_recover(
     int status = file.failed ? MYCO_ENOMEM : 0;
     if (status == 0 && log->store.segment != NULL)
         status = log->disk->ops->truncate(log->store.segment, log->store.offset);
-    if (status == 0) status = myco__raft_store_vote(log, term, 0);
+    if (status == 0) status = store_term(log, term);
     myco__raft_snapshot_path(log, index, path);
     if (status == 0)
         status = log->disk->ops->put_blocking(log->disk, path, myco_buf_as_slice(&file), 0);

@@ -104,6 +104,44 @@ static void rot_before_later_write(void)
     world_free(&world);
 }
 
+/* A bad sector destroys record headers, and no meta file tells how much had been synced. */
+static void bad_sector_in_middle(void)
+{
+    struct world world;
+    struct myco_err err;
+    struct server *server = stopped(&world, 20);
+    is_int(reopen(&world, &err), 0, "the log opens");
+    for (int i = 0; i < 20; i++)
+        if (!world_commit(&world, 1)) bail_out("cannot commit");
+    world_crash(&world, 0);
+    struct blob *segment = world_last_segment(server);
+    size_t size = segment->bytes.size;
+    memset(segment->bytes.data + 512, 0, 512);
+    is_int(
+        world_recover(&world, 0, &err), MYCO_ECORRUPT, "a recovery refuses damage in the middle");
+    world_blob(server, "consensus/meta")->path[0] = 'x';
+    is_int(reopen(&world, &err), MYCO_ECORRUPT, "so does a start without the meta file");
+    is_int(segment->bytes.size, size, "the later records remain");
+    world_free(&world);
+}
+
+/* A torn write can show a sector of a deleted log, which has the start of a write at that offset. */
+static void stale_sector(void)
+{
+    struct world old, world;
+    struct myco_err err;
+    world_init(&old, 1, 5);
+    world_bootstrap(&old, 1);
+    for (int i = 0; i < 120; i++)
+        if (!world_commit(&old, 1)) bail_out("cannot commit");
+    size_t start = (crash_during_append(&world) / 512 + 2) * 512;
+    memcpy(world_last_segment(&world.servers[0])->bytes.data + start,
+        world_last_segment(&old.servers[0])->bytes.data + start, 512);
+    is_int(reopen(&world, &err), 0, "a sector of a deleted log is not a later write");
+    world_free(&world);
+    world_free(&old);
+}
+
 static void rot(void)
 {
     struct world world;
@@ -281,6 +319,8 @@ int main(void)
     torn_tails();
     rot();
     rot_before_later_write();
+    bad_sector_in_middle();
+    stale_sector();
     rotten_meta();
     lost_tail();
     failing_disk();

@@ -65,11 +65,29 @@ describe("a single node", function()
     helper.write(log, old_log)
     assert.matches("the log is truncated", refusal())
     assert.matches("damaged log", helper.run({ "recover", "--data", data, "--dry-run" }).out)
+    local unconfirmed <const> = helper.run { "recover", "--data", data, "--json" }
+    assert.equal(1, unconfirmed.status)
+    assert.matches('"lost_records":true.*pass %-%-yes', unconfirmed.out)
     assert.matches("the log is truncated", refusal())
-    assert.equal(0, helper.run({ "recover", "--data", data }).status)
+    assert.equal(0, helper.run({ "recover", "--data", data, "--yes" }).status)
     start()
     pulse("septum", "create", "public", "--shards", "2")
     assert.same({ "orders", "" }, { pulse("get", "orders", "k"), pulse("scan", "public") })
+  end)
+
+  it("is not changed by a dry run of recover, and is recovered without its snapshot and term", function()
+    start()
+    store "orders"
+    cluster:stop "a"
+    local snapshot <const>, meta <const> = files_in(data, "/snapshot")[1], data .. "/consensus/meta"
+    helper.write(snapshot, "garbage")
+    helper.write(meta, "garbage")
+    assert.equal(0, helper.run({ "recover", "--data", data, "--dry-run" }).status)
+    assert.same({ "garbage", "garbage" }, { helper.read(snapshot), (helper.read(meta)) })
+    assert(os.remove(meta))
+    assert.equal(0, helper.run({ "recover", "--data", data }).status)
+    start()
+    assert.equal("orders", pulse("get", "orders", "k"))
   end)
 
   it("refuses to join if its consensus files are older than its journal", function()
@@ -97,5 +115,24 @@ describe("a single node", function()
     assert.is_nil(cluster:log("a"):find "corrupt")
     start()
     assert.equal("orders", pulse("get", "orders", "k"))
+  end)
+end)
+
+describe("a node with peers", function()
+  it("does not rebuild a missing identity, because its directory may be a copy", function()
+    local cluster <const> = cluster_module.new({ "a", "b", "c" }, { expect = 3 })
+    finally(function() cluster:close() end)
+    cluster:start { "a", "b", "c" }
+    cluster:stop "c"
+    local path <const> = cluster.nodes.c.data .. "/node"
+    local identity <const> = helper.read(path)
+    assert(os.remove(path))
+    for _ = 1, 2 do
+      cluster:spawn "c"
+      assert.equal(1, cluster:wait_end "c")
+    end
+    assert.matches("the file 'node' is missing, so", cluster:log "c")
+    helper.write(path, identity)
+    cluster:start { "c" }
   end)
 end)

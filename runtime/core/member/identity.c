@@ -44,6 +44,39 @@ int myco_identity_read(struct myco_disk *disk, struct myco_identity *identity, s
         "'consensus/meta': move the directory away to join as a new node");
 }
 
+static void skip_command(uint64_t index, uint64_t term, struct myco_slice command, void *data)
+{
+    (void)index, (void)term, (void)command, (void)data;
+}
+
+static int skip_snapshot(uint64_t index, struct myco_slice bytes, struct myco_err *err, void *data)
+{
+    (void)index, (void)bytes, (void)err, (void)data;
+    return 0;
+}
+
+/* A directory without the file may be a copy. With a rebuilt identity, it would supersede the
+ * running original with an old log and vote, unless its Raft group has no other server. */
+static int check_rebuild_is_safe(
+    struct myco_disk *disk, struct myco_env *env, uint64_t id, struct myco_err *err)
+{
+    struct myco_identity stored;
+    int rc = read_file(disk, &stored, err);
+    if (rc != MYCO_ENOTFOUND) return rc == MYCO_ECORRUPT ? 0 : rc;
+    struct myco_raft_log_options options = {
+        .env = env, .disk = disk, .dir = "consensus", .self = id};
+    struct myco_raft_log_events events = {.apply = skip_command, .restore = skip_snapshot};
+    struct myco_raft_log_recovery group;
+    struct myco_raft_log *log;
+    rc = myco_raft_log_recover_open(&options, &events, &log, &group, err);
+    if (rc) return rc;
+    myco_raft_log_close(log);
+    if (group.server_count == 1 && group.servers[0].id == id) return 0;
+    return myco_err(err, MYCO_EINVAL,
+        "the file 'node' is missing, so the data directory may be a copy of another node's: put "
+        "the file back, or move the directory away and keep it, to join as a new node");
+}
+
 struct myco_identity myco_identity_of_new_client(struct myco_env *env, const char *cluster)
 {
     struct myco_identity identity = {
@@ -61,8 +94,10 @@ int myco_identity_load(struct myco_disk *disk, struct myco_env *env, const char 
     int rc = disk->ops->sync_names ? disk->ops->sync_names(disk) : 0;
     if (rc) return myco_disk_err(err, rc, disk, "", "sync the data directory");
     rc = myco_identity_read(disk, identity, err);
+    bool is_rebuilt = identity->id && !identity->cluster_name_hash;
+    if (rc == 0 && is_rebuilt) rc = check_rebuild_is_safe(disk, env, identity->id, err);
     if (rc) return rc;
-    if (identity->id && !identity->cluster_name_hash)
+    if (is_rebuilt)
         MYCO_WARN(env->log, "hypha",
             "the file 'node' is missing or corrupted, and is rebuilt from the consensus log", NULL);
     else if (identity->id && identity->cluster_name_hash != hash)

@@ -60,7 +60,8 @@ static void on_message(uint64_t peer, uint8_t type, struct myco_slice payload, v
     if (core_is_foreign_node(core, peer)) return;
     /* Ignore a removed peer, which may still use the Raft group from before a recovery. Only its
      * attempts to join are handled, so that it learns of its removal. */
-    bool precedes_join = type == MYCO_MESSAGE_SUBMIT || type == MYCO_MESSAGE_STORE;
+    bool precedes_join =
+        type == MYCO_MESSAGE_SUBMIT || type == MYCO_MESSAGE_STORE || type == MYCO_MESSAGE_LATENCY;
     if (!precedes_join && myco_state_is_removed(core->state, peer)) return;
     if (counts_as_activity(type)) core_note_activity(core);
     switch (type) {

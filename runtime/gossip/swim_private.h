@@ -19,8 +19,8 @@
 #include "gossip/swim.h"
 #include "platform/optional_result.h"
 
-#define MYCO__PROBE_MS           200  /* The interval between probes. */
-#define MYCO__PROBE_TIMEOUT_MS   100  /* For a direct probe, before indirect ones start. */
+#define MYCO__PROBE_MS         200 /* The interval between probes. */
+#define MYCO__PROBE_TIMEOUT_MS 100 /* For a direct probe, before indirect ones start. */
 /* After this many TCP-only acks in a row, UDP counts as blocked. */
 #define MYCO__TCP_ONLY_ACKS_MAX      3
 #define MYCO__MEMBERS_MAX            4096 /* Further members are rejected and logged. */

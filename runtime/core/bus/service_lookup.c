@@ -38,6 +38,7 @@ struct service_lookup {
 
 static bool has_tag(const msgpack_object *offer, const char *tag)
 {
+    if (!*tag) return true;
     const msgpack_object *tags = myco_doc_get(offer, "tags");
     bool is_list = tags && tags->type == MSGPACK_OBJECT_ARRAY;
     for (uint32_t i = 0; is_list && i < tags->via.array.size; i++)
@@ -68,25 +69,29 @@ static bool is_registrant_alive(struct myco_core *core, uint64_t node, const msg
            (member->state == MYCO_MEMBER_ALIVE || member->state == MYCO_MEMBER_SUSPECT);
 }
 
-/* The members of a channel are registered under its name, with the tag "channel" and no address.
- * They are not instances of a service that has the same name. */
-static bool is_selected(const struct service_lookup *lookup, const msgpack_object *offer)
+/* The members of a channel are registered under its name, with the tag "channel" and no address. */
+static bool is_channel_member(const msgpack_object *offer)
 {
-    if (*lookup->tag) return has_tag(offer, lookup->tag);
-    return !*lookup->name || !has_tag(offer, "channel") ||
-           !myco_doc_equals_str(myco_doc_get(offer, "address"), "");
+    return has_tag(offer, "channel") && myco_doc_equals_str(myco_doc_get(offer, "address"), "");
 }
 
-static bool offer_matches(const struct service_lookup *lookup, const struct myco_scan_item *item)
+static size_t select_offers(const struct service_lookup *lookup, const struct myco_page *page,
+    bool with_channel_members, struct service_offer *offers)
 {
+    size_t count = 0;
     msgpack_unpacked offer;
     msgpack_unpacked_init(&offer);
-    size_t offset = 0;
-    int rc = msgpack_unpack_next(&offer, item->value.data, item->value.size, &offset);
-    bool is_match = rc == MSGPACK_UNPACK_SUCCESS && is_selected(lookup, &offer.data) &&
-                    is_registrant_alive(lookup->core, node_id_from_key(item->key), &offer.data);
+    for (size_t i = 0; !page->status && i < page->count; i++) {
+        const struct myco_scan_item *item = &page->items[i];
+        size_t offset = 0;
+        int rc = msgpack_unpack_next(&offer, item->value.data, item->value.size, &offset);
+        if (rc == MSGPACK_UNPACK_SUCCESS && has_tag(&offer.data, lookup->tag) &&
+            (with_channel_members || !is_channel_member(&offer.data)) &&
+            is_registrant_alive(lookup->core, node_id_from_key(item->key), &offer.data))
+            offers[count++] = (struct service_offer){.key = item->key, .value = item->value};
+    }
     msgpack_unpacked_destroy(&offer);
-    return is_match;
+    return count;
 }
 
 /* Returns the new credit. One of 0 is not stored, so a service with one instance leaves nothing. */
@@ -142,12 +147,10 @@ static void on_service_instances_page(const struct myco_page *page, void *data)
     struct myco_buf out = {0};
     struct service_offer *offers = myco_alloc((page->count + 1) * sizeof *offers);
     struct myco_result result = {.status = page->status, .message = page->message};
-    size_t offer_count = 0;
-    for (size_t i = 0; !page->status && i < page->count; i++) {
-        const struct myco_scan_item *item = &page->items[i];
-        if (offer_matches(lookup, item))
-            offers[offer_count++] = (struct service_offer){.key = item->key, .value = item->value};
-    }
+    /* A name without a tag means the service, or the channel if the service has no instances. */
+    bool is_ambiguous = *lookup->name && !*lookup->tag;
+    size_t offer_count = select_offers(lookup, page, !is_ambiguous, offers);
+    if (is_ambiguous && !offer_count) offer_count = select_offers(lookup, page, true, offers);
     if (lookup->round_robin && offer_count)
         order_round_robin(lookup, offers, offer_count);
     else

@@ -3,7 +3,19 @@
 
 local documents <const> = require("spec.model.history").document
 
+--- A name without a tag lists the members of its channel, but never together with instances of the service.
+local function are_channel_members(model, call, instances, instant)
+  for _, instance in ipairs(instances) do
+    local function is_member(channel)
+      return channel.args.name == call.args.name and channel.start < instant and "n" .. channel.node == instance.node
+    end
+    if call.args.tag or instance.address ~= "" or not model:find("channel", is_member) then return false end
+  end
+  return true
+end
+
 local function check_instances(model, call, instances, instant)
+  if are_channel_members(model, call, instances, instant) then return end
   local listed <const> = {}
   for _, instance in ipairs(instances) do
     local is_advertised <const> = model:find(

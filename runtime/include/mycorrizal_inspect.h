@@ -48,25 +48,25 @@ extern "C" {
  *   whole shard is being copied to another node. Each transfer has the fields `to` (the receiving
  *   node), `sent` (bytes so far) and `size` (estimated total bytes, or 0 while the transfer is
  *   queued). To get only the shards of one septum, request `shards/NAME`.
- * - `health`: a map that describes this node's current problems, in several arrays. The array
- *   `unavailable` describes the shards that this node cannot use now. Each entry has the fields
- *   `septum`, `reason` and `shards` (how many of the septum's shards are unavailable for that
- *   reason). `reason` is no_primary, primary_unreachable, loading, not_serving or too_few_in_sync.
- *   `primary` and `primary_id` are the name and ID of the primary node of the entry's first
- *   unavailable shard. `failures` lists up to 16 operations that failed recently on this node, each
- *   with its `septum`, `shard`, error `code`, `message` and `age_ms`. In an entry of `failures`,
- *   `write` is true if the failed operation was a write. The array `write_behind` describes the
- *   write-behind backlogs, with one entry for each septum (`septum`) and write-behind writer
- *   (`writer`). In an entry of `write_behind`, `changes` counts the changes that have not been
- *   written to the backing system yet, and `age_ms` is the age of the oldest unwritten change. A
- *   backlog covers only the shards whose primary is this node. `full` is true if new writes must
- *   wait until the write-behind backlog shrinks. The array `outbox` lists targets for which the
+ * - `health`: a map of arrays that describe this node's current problems. The array `unavailable`
+ *   describes the shards that this node cannot use now. Each entry has the fields `septum`,
+ *   `reason` and `shards` (their number). `reason` is no_primary, primary_unreachable, loading,
+ *   not_serving or too_few_in_sync. `primary` and `primary_id` are the name and ID of the primary
+ *   node of the entry's first unavailable shard. `failures` lists up to 16 operations that failed
+ *   recently on this node, each with its `septum`, `shard`, error `code`, `message` and `age_ms`.
+ *   `write` is true for a write. The array `write_behind` describes the write-behind backlogs, with
+ *   one entry for each septum (`septum`) and write-behind writer (`writer`). `changes` counts the
+ *   changes that have not been written to the backing system yet, and `age_ms` is the age of the
+ *   oldest one. A backlog covers only the shards whose primary is this node. `full` is true if new
+ *   writes must wait until the backlog shrinks. The array `outbox` lists targets for which the
  *   messages or jobs of committed transactions are waiting in a shard whose primary is this node.
  *   Each entry has the source `septum`, the `kind` and name of the `target`, the number of `items`,
  *   the `age_ms` of the oldest one, and the last delivery `error`. `full` is true if the backlog
  *   refuses transactions, and `deleted` is true if the target is a stream that no longer exists.
  *   The array `broken_links` names each `peer` that this node cannot connect to, and in `via` the
- *   node that relays their traffic, or "" if none does.
+ *   node that relays their traffic, or "" if none does. The array `failing_messages` lists the
+ *   consumer groups whose oldest message keeps failing, each with its `stream`, `group`,
+ *   `partition`, `offset` and number of `failures`.
  * - `policies`: an array of the last 16 versions of each kind of policy, each with its `kind`,
  *   `name`, `version`, `author`, `time_ms`, `reason` and Lua `source`. An entry without `source` is
  *   the built-in policy. The active version is listed last, and its field `current` is true. If a

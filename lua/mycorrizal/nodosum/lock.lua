@@ -22,6 +22,7 @@ local check_barrier <const> = known("a barrier", {}, { "wait" })
 ---@field epoch integer A number that increases each time the lock is acquired. It is the epoch of the lock's fencing
 --- token.
 ---@field held boolean False after the lock was released or lost.
+---@field private node table
 ---@field package on_lost function?
 local Lock <const> = { closes_last = true }
 Lock.__index = Lock

@@ -49,6 +49,9 @@ Delivery.__index = Delivery
 ---@field private working integer
 ---@field private parallel integer
 ---@field private ack_ms number
+---@field private handlings table<table, thread> The coroutine of each running handler.
+---@field private shares_order boolean? It belongs to an ordered group.
+---@field private is_closing boolean?
 ---@field private paused boolean?
 ---@field private last_start_ms number
 ---@field private stop_ack_timer fun()?

@@ -17,7 +17,10 @@ local function copy_library(name, source, undo)
   return setmetatable(own, {
     __index = function(_, key) if not is_standard[key] then return shared[key] end end,
     __newindex = function(_, key, value)
-      if is_standard[key] then return rawset(own, key, value) end
+      if is_standard[key] then
+        rawset(own, key, value)
+        return
+      end
       local id <const>, before <const> = ("%s.%s"):format(name, key), shared[key]
       undo[id], shared[key] = undo[id] or function() shared[key] = before end, value
     end,

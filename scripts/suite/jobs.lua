@@ -136,13 +136,14 @@ function LIST.check(add)
   for _, tool in ipairs(CHECKS) do add("check:" .. tool, "scripts/check --quick " .. tool).background = true end
 end
 
--- Assertions are enabled in the release build too.
+-- Assertions are enabled in the release build too, but its limits are constants.
 function LIST.seeds(add)
-  local preset <const>, builds = PRESET == "debug" and "release" or PRESET, PRESET == "debug" and RELEASE or PROGRAMS
   for line in io.lines "spec/seeds.txt" do
     local options <const> = line:match "^([^#]*[^#%s])"
     if options then
       local name <const> = "sim:" .. options:gsub(" +", ",")
+      local preset, builds = PRESET, PROGRAMS
+      if PRESET == "debug" and not options:find "%-%-with %S*small%-limits" then preset, builds = "release", RELEASE end
       add(name, ("build/%s/bin/mycorrizal sim %s"):format(preset, options), nil, builds).background = true
     end
   end

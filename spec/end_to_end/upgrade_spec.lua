@@ -47,6 +47,13 @@ end
 
 local function is_upgraded(name) return feature(name, releases.NEW_FEATURE).active end
 
+-- An old node learns that it is outdated from the log or from a snapshot, whichever it reads first.
+local function assert_rejected(name, log_message)
+  assert.not_equal(0, cluster:wait_end(name))
+  local log <const> = cluster:log(name)
+  assert.is_truthy(log:find(log_message, 1, true) or log:find "that this node lacks %b(): upgrade this node", log)
+end
+
 local function verify_writes()
   helper.wait_until("more writes", 30, function() return written.k20 end)
   writer:cancel()
@@ -78,8 +85,7 @@ describe("a rolling upgrade from the previous release", function()
     verify_writes()
 
     cluster:spawn("d", releases.previous())
-    assert.not_equal(0, cluster:wait_end "d")
-    assert.matches("start it with the cluster's version", cluster:log "d", 1, true)
+    assert_rejected("d", "start it with the cluster's version")
   end)
 
   it("ends without a dead node of that release, once an operator has removed it", function()
@@ -100,8 +106,7 @@ describe("a rolling upgrade from the previous release", function()
     helper.wait_until("the new feature", 30, function() return is_upgraded "a" end)
     cluster:stop "a"
     cluster:spawn("a", releases.previous())
-    assert.not_equal(0, cluster:wait_end "a")
-    assert.matches(releases.PREVIOUS == "0.3.0" and "from a newer version" or "is too old", cluster:log "a")
+    assert_rejected("a", releases.PREVIOUS == "0.3.0" and "from a newer version" or "is too old")
   end)
 end)
 

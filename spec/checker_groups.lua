@@ -3,7 +3,7 @@
 ---@type suite.group[]
 return {
   {
-    name = "footprint", minutes = 3, is_estimated = true,
+    name = "footprint", minutes = 2.5,
     about = "What remains after a deletion, and the results and cost of the previous release",
     setup = "scripts/previous-release",
     reads = "",

@@ -511,7 +511,9 @@ bool core_consumers_have_pending_acks(const struct myco_core *core)
 
 void core_consumer_close(struct core_consumer *consumer)
 {
+    consumer->ready_cb = NULL;
     core_pull_consumer_close(consumer);
+    if (consumer->closed) return; /* Called from a callback of core_consumers_close(). */
     for (uint32_t i = 0; i < consumer->partition_count; i++) {
         struct core_consumer_partition *partition = &consumer->partitions[i];
         if (partition->fetch) core_op_cancel(partition->fetch);
@@ -577,8 +579,14 @@ void core_consumers_close(struct myco_core *core)
             if (consumer->partitions[i].fetch) core_op_cancel(consumer->partitions[i].fetch);
             if (consumer->partitions[i].ack_op) core_op_cancel(consumer->partitions[i].ack_op);
         }
+        consumer->closed = true;
+        consumer->callback_depth++;
+    }
+    /* A callback may close any of the consumers, so none is freed before the last has returned. */
+    MYCO_LIST_EACH_OF (struct core_consumer, consumer, &core->streams->consumers, link) {
         notify_ready(consumer, &closed);
         core_pull_consumer_close(consumer);
-        free_consumer(consumer);
     }
+    MYCO_LIST_EACH_OF (struct core_consumer, consumer, &core->streams->consumers, link)
+        free_consumer(consumer);
 }

@@ -134,10 +134,11 @@ static inline struct myco_slice numbered(const char *prefix, unsigned number)
     return myco_str(key);
 }
 
-/* Returns a value of up to 256 KiB. */
+/* Returns a value of up to 2 MiB. */
 static inline struct myco_slice zeros(size_t size)
 {
-    static char bytes[256 * 1024];
+    static char bytes[2 << 20];
+    if (size > sizeof bytes) bail_out("zeros() has at most 2 MiB");
     return myco_bytes(bytes, size);
 }
 

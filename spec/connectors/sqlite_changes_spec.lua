@@ -79,7 +79,7 @@ describe("the sqlite-changes source", function()
 ]], (run(options)))
   end)
 
-  it("fails if its triggers are not allowed or were removed, until an operator resolves that", function()
+  it("fails without triggers = true, and fails after its triggers are removed until it is run with --from", function()
     ask "create table t (id integer primary key, n int); insert into t values (1, 1)"
     local _, said, status = run 'tables = { "t" }'
     assert.matches("modifies the database shop.db, so you must allow it with triggers = true. For each table, the "

@@ -167,20 +167,20 @@ describe("a replica of a SQLite table", function()
     end)
   end
 
-  it("receives no row again after a rebuild that only changes or restates constraints", function()
+  it("is not copied again after the source table is rebuilt with changes only to its constraints", function()
     sync(TABLE:format ", c check (c > 0), d not null default 1" .. ROWS)
     local sql <const> = rebuild(", c default NULL check (c > 1), d default 1 not null, primary key (id)", "* from t")
     assert.matches('"records":0', sync(with_triggers((sql:gsub(" primary key,", ",")))))
   end)
 
-  it("receives no row again after migrations that only rewrite the text of its definition", function()
+  it("is not copied again after migrations that change only the text of the CREATE TABLE statement", function()
     sync("create table p (id integer primary key, x);"
       .. TABLE:format [[, c check (c <> "no") references p (id) /* , */, unique (a, b)]] .. ROWS)
     assert.matches('"records":0', sync [[alter table p rename to q; alter table q rename id to n; alter table q drop x;
       alter table t add d; alter table t rename to u; alter table u rename to t; vacuum]])
   end)
 
-  it("causes one warning after each rebuild that restores the triggers, and retains the captured changes", function()
+  it("gets the pending changes, and one warning is logged, after the source is rebuilt with its triggers", function()
     sync(TABLE:format "" .. ROWS)
     local log <const> = sync(with_triggers("delete from t where id = 1;" .. rebuild("", "* from t")))
     assert.matches("t: the table was rebuilt.*workflow verify.*workflow resync", log)
@@ -193,7 +193,7 @@ describe("a replica of a SQLite table", function()
     assert_equal "a resync"
   end)
 
-  it("continues without a warning or a copy after the source is restored from a dump in another order", function()
+  it("needs no new copy or warning after the source is restored from a dump that reorders its tables", function()
     sync(TABLE:format ", unique (a)" .. ROWS)
     ask "delete from t where id = 1"
     local dump <const> = ask ".dump mycorrizal_changes_flow.t" .. ask ".dump t" .. ask ".dump sqlite_sequence"
@@ -206,7 +206,7 @@ describe("a replica of a SQLite table", function()
     assert_equal "a restore"
   end)
 
-  it("has the rows whose keys are equal in their column's collation, but differ in the primary key", function()
+  it("keeps the keys 'k' and 'K' apart if the column ignores case but the primary key does not", function()
     sync [[create table t (id text collate nocase, a text, b int unique, primary key (id collate binary));
       insert into t select column1, hex(zeroblob(600000)), unicode(column1) from (values ('k'), ('K'), ('l'), ('L'))]]
     local rows <const> = "select id, b from t order by id collate binary"
@@ -215,7 +215,7 @@ describe("a replica of a SQLite table", function()
     assert.equal(ask(rows), ask(rows, "copy.db"))
   end)
 
-  it("follows an update of a key's case, also if the triggers are from release 0.4.0", function()
+  it("gets an update that changes only the letter case of a key, even with triggers from release 0.4.0", function()
     sync "create table t (id text collate nocase primary key, a text); insert into t (id) values ('k'), ('l')"
     sync "update t set id = 'K' where id = 'k'"
     local update <const> = " from sqlite_schema where name like '%.update'"
@@ -225,7 +225,7 @@ describe("a replica of a SQLite table", function()
     assert.equal("K\nL", ask("select id from t order by id", "copy.db"))
   end)
 
-  it("retains a row whose collated key a trigger of the application converts to lower case", function()
+  it("keeps a row whose case-insensitive key is converted to lower case by an application's trigger", function()
     local create <const> = "create table t (id text collate nocase primary key, a text)"
     ask(create, "copy.db")
     sync(create)
@@ -289,7 +289,7 @@ describe("a replica of a SQLite table", function()
     assert.equal("4", ask("select id from t", "copy.db"))
   end)
 
-  it("causes a warning if REPLACE may have deleted rows before the triggers covered a new unique index", function()
+  it("is reported as possibly stale if REPLACE ran before the triggers were updated for a new unique index", function()
     sync(TABLE:format "" .. ROWS)
     sync "create unique index b on t (b)"
     sync "insert or replace into t values (4, 'w', 1)"
@@ -304,8 +304,8 @@ describe("a replica of a SQLite table", function()
   end)
 
   for name, sql in pairs {
-    ["stay on the renamed table"] = "alter table t rename to old;" .. TABLE:format "" .. ROWS,
-    ["record another key"] = [[drop table t; create table t (id int, a text, b int, primary key (id, b)); $triggers;
+    ["stay on the old, renamed table"] = "alter table t rename to old;" .. TABLE:format "" .. ROWS,
+    ["use the old key"] = [[drop table t; create table t (id int, a text, b int, primary key (id, b)); $triggers;
       insert into t values (1, 'new', 1)]],
   } do
     it("makes the workflow fail if the triggers of a rebuilt table " .. name, function()

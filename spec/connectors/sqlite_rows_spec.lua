@@ -206,7 +206,7 @@ describe("the sqlite source", function()
     assert.same({ '{"id":1,"at":"new"}' }, (read(handle)))
   end)
 
-  it("limits the busy timeout to 24 days if `patience` exceeds SQLite's maximum", function()
+  it("caps SQLite's busy timeout at 24 days if the `patience` (timeout) option is longer", function()
     local session <const> = assert(sessions.open(folder .. "/shop.db", 30 * 86400, "make"))
     finally(function() session:close() end)
     assert.equal(24 * 86400 * 1000, tonumber(assert(session:query "pragma busy_timeout")[1][1]))

@@ -51,7 +51,7 @@ for kind, support in pairs { postgres = postgres, mysql = mysql } do
       assert.same({ "1,2,3,4\n", "1,2,3,4\n" }, { ids "old", ids "new" })
     end)
 
-    it("receives only new changes, from the other destinations' position, if copy = false", function()
+    it("receives only the changes that the other destinations have not received yet, if copy = false", function()
       succeed(false, { "old" })
       server:ask "insert into t values (4)"
       succeed(false, { "old" })

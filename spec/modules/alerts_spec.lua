@@ -60,7 +60,7 @@ describe("the metrics of a healthy single node", function()
     assert.equal(7, value("consumer_lag_messages", { stream = "orders", group = "billing" }))
   end)
 
-  it("report a fleet with no daemons, without creating the _fleet septum", function()
+  it("report zero connected workflow daemons, without creating the internal _fleet septum", function()
     assert.same({ 1, 0 }, { value "fleet_up", value("fleet_daemons", { state = "connected" }) })
     assert.is_nil(value("septum_keys", { septum = "_fleet" }))
   end)

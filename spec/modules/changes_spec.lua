@@ -80,7 +80,7 @@ describe("change data capture records", function()
       assert.matches("grant set on parameter session_replication_role to worker", said, 1, true)
     end)
 
-    it("fail with ERANGE while the row that a partial update refers to is missing", function()
+    it("fail with ERANGE if an update omits unchanged columns and its row is missing in the destination", function()
       open {}
       local lines = [[
 {"_op":"insert","_table":"public.orders","id":1,"n":1,"large":"a"}

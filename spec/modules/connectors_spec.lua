@@ -38,7 +38,7 @@ describe("connectors", function()
     "access",
   }
 
-  it("declare their address and credential options as connection settings", function()
+  it("mark their address and credential options as settings that only the machine's owner can set", function()
     local found = {}
     for _, name in ipairs(module.in_group "connectors") do
       local connector = assert(module.declaration("connectors", name))

@@ -94,7 +94,7 @@ describe("a module", function()
       ["os.exit(1)"] = "a module must not exit the process",
       ["debug.sethook()"] = "attempt to",
     } do
-      it("is rejected if its source is: " .. source, function()
+      it("is rejected with the reason if its source code is: " .. source, function()
         local kind, message = module.load(write("broken", source))
         assert.is_nil(kind)
         assert.is_truthy(message:find(expected, 1, true), message)
@@ -145,7 +145,7 @@ describe("a module", function()
     end)
   end)
 
-  describe("on a node", function()
+  describe("running on a node", function()
     it("starts before the node is ready, and stops when the node closes", function()
       local word = write("witness", ([[
         local file = %q
@@ -156,7 +156,7 @@ describe("a module", function()
           assert(carts:put("k", "v"))
           local seen = carts:get("k")
           return { stop = function(handle)
-            require("mycorrizal.task").sleep("10ms") -- it may wait
+            require("mycorrizal.task").sleep("10ms") -- This function may wait.
             local out = io.open(file, "w")
             out:write(tostring(first), " ", seen, " ", type(handle))
             out:close()
@@ -180,7 +180,7 @@ describe("a module", function()
       ["raises an error in a task after a delay"] = "local task = require 'mycorrizal.task' "
         .. "task.spawn(function() task.sleep('20ms') error('boom') end) return { stop = function() end }",
     } do
-      it("that " .. what .. " is marked as failed, and the node keeps running", function()
+      it("is marked as failed, and the node keeps running, if the module " .. what, function()
         local word = write(
           "failing", ("return { name = 'failing', doc = 'Fails.', start = function() %s end }"):format(start))
         local other = write("plain", PLAIN)

@@ -104,7 +104,7 @@ describe("an HTTP client that disconnects", function()
       ["has filled the input buffer"] = { more = REQUEST:rep(1200) },
       ["resets the connection"] = { resets = true },
     } do
-      it(("cancels %s if the client %s"):format(kind, way), function()
+      it(("causes the server to cancel %s (the client %s)"):format(kind, way), function()
         local has_started, has_closed, left_count = false, false, 0
         server:route("GET", "/wait", function(request)
           has_started = true
@@ -134,7 +134,7 @@ describe("an HTTP client that disconnects", function()
     { "a deferred response", "filled the input buffer", "^HTTP", more = REQUEST:rep(1200) },
     { "an event stream", "closed its sending side", ("\n:\n.*"):rep(4) },
   } do
-    it(("cancels %s if the client had earlier %s"):format(case[1], case[2]), function()
+    it(("causes the server to cancel %s (the client had earlier %s)"):format(case[1], case[2]), function()
       local has_left, received = false, ""
       server:route("GET", "/wait", function(request)
         return HANDLERS[case[1]](request, function() has_left = true end)

@@ -71,7 +71,7 @@ describe("the HTTP server", function()
     end
   end)
 
-  it("runs a streaming body's function for HEAD with a failing send(), so that it can clean up", function()
+  it("calls a streaming body's function even for HEAD, so that it can clean up, but its send() fails", function()
     local results
     response = { body = function(send_part) results = { send_part "secret" } end }
     send "HEAD /first HTTP/1.1"

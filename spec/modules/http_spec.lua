@@ -29,8 +29,8 @@ describe("the HTTP server", function()
     helper.remove(folder)
   end)
 
-  describe("a request", function()
-    it("reaches the handler with its method, path parameters, query, headers and body", function()
+  describe("receives a request that", function()
+    it("has path parameters, a query, headers and a body, and passes them and the method to the handler", function()
       serve():route("PUT", "/a/:one/*rest", function(request)
         return { status = 201, headers = { ["X-Answer"] = "yes" }, body = json.encode(request) }
       end)
@@ -45,7 +45,7 @@ describe("the HTTP server", function()
         { request.method, request.path, request.body, request.client, request.headers["x-many"] })
     end)
 
-    it("gets an automatic response for an unknown path, a wrong method, OPTIONS and HEAD", function()
+    it("has an unknown path, a wrong method, or the method OPTIONS or HEAD, and responds automatically", function()
       serve():route("GET", "/page", function() return { body = "text" } end)
       assert.equal(404, curl(url .. "/pag").status)
       assert.matches("\r\nAllow: GET, HEAD, OPTIONS\r\n", curl("-X", "DELETE", url .. "/page").head)
@@ -56,7 +56,7 @@ describe("the HTTP server", function()
       assert.matches("\r\nContent%-Length: 4\r\n", head.head)
     end)
 
-    it("may have a large body of known or unknown length", function()
+    it("has a large body of known or unknown length, and passes the body on intact", function()
       serve()
       local file = helper.write(folder .. "/body", ("0123456789abcdef"):rep(1 << 18))
       for _, length in ipairs { "X: y", "Transfer-Encoding: chunked" } do
@@ -68,7 +68,7 @@ describe("the HTTP server", function()
       end
     end)
 
-    it("is parsed correctly at any packet boundary, also when it is pipelined", function()
+    it("is split across packets at any byte or is pipelined, and parses it correctly", function()
       serve()
       local head = "POST /echo HTTP/1.1\r\nHost: x\r\n"
       local one = head .. "Content-Length: 3\r\n\r\none"
@@ -84,7 +84,7 @@ describe("the HTTP server", function()
       end
     end)
 
-    it("is parsed after a stray CRLF that is split across two packets", function()
+    it("follows an extra CRLF split across two packets, and parses it correctly", function()
       local connection <close> = assert(stream.connect(serve().address))
       connection:write "POST /echo HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nx\r"
       assert.same({ 200 }, statuses(connection:read()))
@@ -92,7 +92,7 @@ describe("the HTTP server", function()
       assert.same({ 404 }, statuses(read_all(connection)))
     end)
 
-    it("is served after a stray CRLF and a pause that is longer than the header timeout", function()
+    it("follows an extra CRLF and a pause longer than the header timeout, and serves it", function()
       local connection <close> = assert(stream.connect(serve({ patience = "200ms" }).address))
       connection:write "POST /echo HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nx\r\n"
       assert.same({ 200 }, statuses(connection:read()))
@@ -101,7 +101,7 @@ describe("the HTTP server", function()
       assert.same({ 404 }, statuses(read_all(connection)))
     end)
 
-    it("may have raw UTF-8 in its path and query", function()
+    it("has unescaped UTF-8 in its path and query, and passes the text on unchanged", function()
       serve():route("GET", "/städte/:name", function(request)
         return { body = request.params.name .. request.query.q }
       end)
@@ -109,7 +109,7 @@ describe("the HTTP server", function()
       assert.matches('"status":400.*percent%-encode', curl("--request-target", "/städte/x?q=\xff", url).body)
     end)
 
-    it("gets an error status if it is malformed", function()
+    it("is malformed, and responds with an error status", function()
       serve { head = 1000 }
       for bytes, status in pairs {
         ["hello\r\n\r\n"] = 400, ["GET / HTTP/1.1\r\n\r\n"] = 400, ["\22\3\1\2"] = 400,
@@ -126,8 +126,8 @@ describe("the HTTP server", function()
     end)
   end)
 
-  describe("a handler", function()
-    it("may wait while other requests are served", function()
+  describe("runs a handler that", function()
+    it("waits, and serves other requests meanwhile", function()
       local was_answered
       serve():route("GET", "/slow", function()
         helper.wait_until("the other answer", 10, function() return was_answered end)
@@ -139,7 +139,7 @@ describe("the HTTP server", function()
       assert.equal("slow", slow:join().body)
     end)
 
-    it("may defer its response, and is notified if the request times out first", function()
+    it("defers its response, and notifies the handler if the request times out first", function()
       local reply, has_left
       serve():route("GET", "/news", { patience = "2s" }, function()
         return { later = function(fn)
@@ -157,7 +157,7 @@ describe("the HTTP server", function()
       helper.wait_until("a word", 10, function() return has_left end)
     end)
 
-    it("that raises an error causes status 500, and the error is logged but not sent to the client", function()
+    it("raises an error, and then responds with 500 and logs the error without sending it to the client", function()
       local core <const> = require "mycorrizal.core"
       local report, said = core.report, {}
       core.report = function(message) said[#said + 1] = message end
@@ -171,7 +171,7 @@ describe("the HTTP server", function()
       assert.equal(500, curl(url .. "/wrong").status)
     end)
 
-    it("that exceeds its timeout causes status 503, and its late response is discarded", function()
+    it("exceeds its timeout, and then responds with 503 and discards the handler's late response", function()
       local was_refused, done
       serve():route("GET", "/late", { patience = "100ms" }, function()
         helper.wait_until("the refusal", 20, function() return was_refused end)
@@ -187,7 +187,7 @@ describe("the HTTP server", function()
       assert.same({ 404 }, statuses(read_all(connection)))
     end)
 
-    it("may stream its response, with backpressure", function()
+    it("streams its response, and applies backpressure to the handler", function()
       local sent, PART <const> = 0, ("x"):rep(1 << 16)
       serve():route("GET", "/parts", function()
         return { body = function(send)
@@ -214,7 +214,7 @@ describe("the HTTP server", function()
       assert.matches("\r\n0\r\n\r\n$", whole)
     end)
 
-    it("is notified when the client of a streamed response disconnects", function()
+    it("streams its response, and notifies the handler when the client disconnects", function()
       local result = "none"
       serve():route("GET", "/events", function()
         return { body = function(send)
@@ -231,7 +231,7 @@ describe("the HTTP server", function()
       helper.wait_until("the end", 20, function() return result == nil end)
     end)
 
-    it("that streams a response detects a closed connection after one more write", function()
+    it("streams its response, and reports a closed connection to the handler after one more write", function()
       local send_again, has_left
       serve():route("GET", "/quiet", function()
         return { body = function(send)

@@ -78,7 +78,7 @@ describe("a JetStream consumer", function()
     take("c", 2, 1)
   end)
 
-  it("with the name of a native consumer group blocks a change to interest retention", function()
+  it("blocks a change to interest retention while it has the name of a group created outside JetStream", function()
     local function update()
       return client:api("STREAM.UPDATE." .. stream, { subjects = { stream .. ".*" }, retention = "interest" })
     end
@@ -117,7 +117,7 @@ describe("a JetStream consumer", function()
     assert.is_nil(client:api(("CONSUMER.INFO.%s.c"):format(stream)).push_bound)
   end)
 
-  it("does not expire while a message is in progress or delayed", function()
+  it("does not expire while a message awaits its ACK or a delayed redelivery", function()
     set("held", {})
     set("delayed", {})
     local held <const> = take("held", 1, 1)

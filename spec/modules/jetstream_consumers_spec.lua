@@ -107,7 +107,7 @@ describe("a JetStream consumer", function()
     end)
   end
 
-  it("ignores an ACK from before its work queue was recreated, for a message outside its filter", function()
+  it("on a recreated work queue ignores an old ACK whose sequence number is now outside its filter", function()
     add {}
     publish(1)
     local old <const>, own <const> = client:request(NEXT), stream .. ".own"
@@ -188,7 +188,7 @@ describe("a JetStream consumer", function()
     end)
   end
 
-  it("replays messages at their original intervals, and samples their acknowledgements", function()
+  it("replays messages at their original intervals, and publishes ACK metrics as sample_freq specifies", function()
     local other <close> = Client.connect(address)
     other:subscribe(("$JS.EVENT.METRIC.CONSUMER.ACK.%s.c"):format(stream))
     publish(1)

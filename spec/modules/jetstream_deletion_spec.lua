@@ -42,7 +42,7 @@ describe("a deleted JetStream consumer", function()
     add "all"
   end)
 
-  it("does not have its consumer group recreated by a late cumulative acknowledgement", function()
+  it("does not have its underlying consumer group recreated by a late ACK under ack_policy all", function()
     local msg <const> = take(2)
     eval "assert(cytoplasm:stream(STREAM):delete_group 'c')"
     client:request(msg.reply, "+ACK")
@@ -50,7 +50,7 @@ describe("a deleted JetStream consumer", function()
     assert.equal(1, take(1).seq) -- The consumer's metadata still exists, so the consumer restarts from message 1.
   end)
 
-  it("does not pass its position to a consumer of the same name that is created during the deletion", function()
+  it("does not pass its progress on to a consumer of the same name that is created during the deletion", function()
     client:request(take(2).reply, "+ACK")
     eval "assert(mycel:septum('_nats'):del(node:inspect('septa/' .. STREAM).id .. '/c'))"
     assert.equal(3, add "explicit")

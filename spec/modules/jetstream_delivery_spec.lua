@@ -90,7 +90,8 @@ describe("JetStream", function()
     assert.is_true(loop.wall_ms() >= deadline * 1000)
   end)
 
-  it("gives plain subscribers a message that a full stream rejects, but no notice of a deleted consumer", function()
+  it("delivers to core NATS subscribers a message that a full stream rejects, "
+    .. "but no 'consumer deleted' status", function()
     local other <close> = Client.connect(address)
     create("full", { max_msgs = 1, discard = "new" })
     client:publish("full", "stored")
@@ -129,7 +130,7 @@ describe("JetStream", function()
     assert.equal(5, count_accepted("bounded", 50))
   end)
 
-  it("does not count messages against max_bytes once pipelined messages have replaced them", function()
+  it("frees the max_bytes quota of messages that newer pipelined messages on the same subject replace", function()
     create("latest", { subjects = { "latest.*" }, discard = "new", max_bytes = 5000, max_msgs_per_subject = 1 })
     for key = 1, 5 do client.talk:send(client:command("latest." .. key, ("x"):rep(1000)):rep(10)) end
     for seq = 1, 50 do assert.equal(seq, json.decode(client:receive().data).seq) end
@@ -150,7 +151,7 @@ describe("JetStream", function()
     assert.equal(3, next_of("unacked").seq)
   end)
 
-  it("delivers a deletion marker to a watch that resumes after a restart, if a stream has the bucket's name", function()
+  it("delivers a key's deletion to a watch after a restart, even if a stream and the bucket share a name", function()
     create "flags"
     create("KV_flags", { subjects = { "$KV.flags.>" }, max_msgs_per_subject = 1, discard = "new", max_bytes = 300 })
     assert.equal(1, client:publish("$KV.flags.gone", ("x"):rep(400)).seq)

@@ -7,7 +7,7 @@ local helper <const> = require "spec.support.helper"
 local json <const> = require "mycorrizal.json"
 local plain <const> = require "spec.nats.plain"
 
-describe("a bucket that a NATS client creates", function()
+describe("a key-value bucket that a NATS client creates", function()
   local OPEN <const> = 'return assert(mycel:septum("carts", { kind = "durable", hyphae = 1 })):get "u"'
   local folder, node, address
 
@@ -53,7 +53,7 @@ describe("a bucket that a NATS client creates", function()
     assert.matches("milk", pulse("-e", OPEN))
   end)
 
-  it("is stored as a stream by default, and its name cannot be used for a septum, but can for a stream", function()
+  it("is stored as a stream by default, and then blocks a septum of the same name, but not a stream", function()
     create_bucket()
     assert.matches("a stream stores the bucket.*create its septum first", helper.pulse(node, { "-e", OPEN }).err)
     assert.matches("no septum carts", helper.pulse(node, { "-e", 'assert(mycel:septum "carts")' }).err)

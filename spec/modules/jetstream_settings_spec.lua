@@ -211,7 +211,7 @@ for server, start in pairs { ["a node"] = start_node, ["nats-server"] = start_re
 
     -- Only a node is tested with a purge, because nats-server keeps the request waiting after it.
     for _, ending in ipairs { "acknowledged", start == start_node and "purged" or nil } do
-      it("holds a no_wait pull at max_ack_pending until the pending messages are " .. ending, function()
+      it("delays a no_wait pull at the max_ack_pending limit until the pending messages are " .. ending, function()
         local worker <close> = Client.connect(address)
         set("CREATE", {})
         for _ = 1, 3 do client:publish "s.a" end

@@ -65,7 +65,7 @@ describe("JetStream", function()
     assert.matches("^NATS/1.0 503", (select(2, receive(one))))
   end)
 
-  it("exposes natively created streams, and their consumer groups as JetStream consumers", function()
+  it("exposes streams created with the Lua API, and maps JetStream consumers to their consumer groups", function()
     local one <close> = connect(address)
     pulse("-e", "cytoplasm:stream('orders', { subjects = 'orders.>', retain = '1h' }):publish('orders.1', 'tea')")
     local config <const> = api(one, "STREAM.INFO.orders").config
@@ -88,7 +88,7 @@ describe("JetStream", function()
     assert.equal(5, api(one, "STREAM.INFO.orders").config.max_msgs)
   end)
 
-  it("exposes septa as buckets, and resumes a watch after a revision", function()
+  it("exposes septa as key-value buckets, and resumes a watch after a given revision", function()
     local one <close> = connect(address)
     pulse("septum", "create", "carts", "--hyphae", "1")
     pulse("put", "carts", "u.7", "tea")
@@ -157,8 +157,12 @@ describe("JetStream", function()
     assert.is_true(api(one, "STREAM.DELETE.KV_quick").success)
   end
 
-  it("serves a septum's keys from C with the same replies as Lua", function() check_fast_path(true) end)
-  it("serves a bucket's keys from C with the same replies as Lua", function() check_fast_path(false) end)
+  it("replies the same on its C fast path as in Lua, for a bucket stored as a septum", function()
+    check_fast_path(true)
+  end)
+  it("replies the same on its C fast path as in Lua, for a bucket stored as a stream", function()
+    check_fast_path(false)
+  end)
 
   it("resumes a watch with the entries newer than its revision if the change history was discarded", function()
     local one <close> = connect(address)

@@ -5,7 +5,7 @@ local helper <const> = require "spec.support.helper"
 local plain <const> = require "spec.nats.plain"
 local uv <const> = require "luv"
 
-describe("JetStream, with messages in segment files,", function()
+describe("JetStream, with messages offloaded to files,", function()
   local folder, node, address
 
   local function pulse(...)
@@ -59,7 +59,7 @@ describe("JetStream, with messages in segment files,", function()
     end
   end)
 
-  it("lists a stream that has lost a segment file", function()
+  it("still lists a stream after the stream's message files are lost", function()
     node, address = plain.start(folder)
     pulse("-e", [[
       local stream = assert(cytoplasm:stream("events", { replicas = 0, subjects = { "events" } }))

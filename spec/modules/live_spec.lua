@@ -56,7 +56,7 @@ describe("a workflow's records", function()
     return assert(json.decode(answer.out), answer.err)
   end
 
-  it("are sampled at each step by workflow tap while the workflow keeps running", function()
+  it("are sampled at each step by `pulse workflow tap` while the workflow keeps running", function()
     local status, out = pulse("workflow", "tap", "made", "--records", "25", "--json", "--numbers")
     assert.equal(0, status)
     local count, numbers = 0, {}
@@ -84,7 +84,7 @@ describe("a workflow's records", function()
     assert.is_true(last.records > 0)
   end)
 
-  it("are shown before and after one step by workflow tap --step, which rejects an unknown step", function()
+  it("are shown before and after one step by `pulse workflow tap --step`, which rejects an unknown step", function()
     local _, out = pulse("workflow", "tap", "made", "--records", "1", "--json", "--step", "3")
     assert.same({ "filter", "function" }, { lines(out)[1].steps[1].step, lines(out)[1].steps[2].step })
     local status, _, err = pulse("workflow", "tap", "made", "--step", "filtre")
@@ -109,7 +109,7 @@ describe("a workflow's records", function()
     assert.equal("EDENIED", json.decode(refused.out).code)
   end)
 
-  it("are read from the real source by workflow try, but not written to the destination", function()
+  it("are read from the real source by `pulse workflow try`, but not written to the destination", function()
     helper.write(folder .. "/logs.jsonl", '{"id":1}\n{"id":2}\n')
     local file = helper.write(folder .. "/logs.lua", [[return {
       { "file", connection = "logs" }, { "filter", where = "id > 1" }, { "file", connection = "out" } }]])

@@ -120,7 +120,7 @@ describe("the time limit on a node's Lua code", function()
     assert.matches("^true", evaluate [[return nodosum:lock("door", { wait = "20s" }) ~= nil]])
   end)
 
-  it("counts each abort of a job handler as a failed attempt, until the job is dead", function()
+  it("counts each abort of a job handler as a failed attempt, until the job has no retries left", function()
     assert.matches("too long", request [[
       local jobs, attempts = (...).jobs, 0
       local worker <close> = assert(jobs:work("poison", function() attempts = attempts + 1 spin() end))

@@ -181,20 +181,20 @@ describe("a burst of messages to a slow NATS subscriber", function()
     assert.equal("PONG\r\n", publishing:join())
   end)
 
-  it("disconnects a subscriber that never reads, instead of stalling the publisher repeatedly", function()
+  it("causes a subscriber that never reads to be disconnected, instead of stalling the publisher repeatedly", function()
     assert.equal("PONG\r\n", burst("100ms"):join())
     assert.equal(1, count "slow")
     assert.is_true(count "stalls" < 10) -- A few stalls are expected, because the socket buffers grow.
   end)
 
-  it("disconnects the subscriber without stalling the publisher if stall = 0", function()
+  it("causes the subscriber to be disconnected, and never stalls the publisher, if stall = 0", function()
     assert.equal("PONG\r\n", burst("0s"):join())
     assert.same({ 1, 0 }, { count "slow", count "stalls" })
   end)
 end)
 
 describe("clients of the nats module", function()
-  it("use little memory for 10,000 idle connections, and the next connection is rejected", function()
+  it("can open 10,000 idle connections with little server memory, and connection 10,001 is rejected", function()
     local folder <const> = helper.new_folder()
     local node <const>, address = start(folder)
     local function ask(code) return tonumber(helper.pulse(node, { "-e", "return " .. code }).out:match "%d+") end

@@ -175,7 +175,7 @@ describe("a program's trace spans", function()
       receiver:span "tables".attributes)
   end)
 
-  it("add no traceparent header to a message that is at its header limits", function()
+  it("add no traceparent header to a message that already has the maximum number or size of headers", function()
     export()
     local many <const>, large <const> = {}, { a = ("x"):rep(16380) }
     for i = 1, 32 do many["h" .. i] = "x" end

@@ -1,11 +1,12 @@
--- A database destination stores its positions in the source beside the rows. A workflow instance that was replaced must
--- not delete the positions of its successor.
+-- A database destination stores checkpoints (positions in the source) beside the rows. A replaced workflow instance
+-- must not delete the checkpoints of its successor.
 
 local connector <const> = require "spec.support.connector"
 local helper <const> = require "spec.support.helper"
 local postgres <const> = require "spec.support.postgres"
 
-describe("a destination deletes obsolete source positions, unless a newer workflow instance owns them,", function()
+describe("a database destination deletes an obsolete checkpoint, "
+  .. "unless a newer workflow instance has taken over,", function()
   local function check(name, options)
     local old = assert(connector.destination(name, options))
     assert(old:positions())

@@ -205,7 +205,8 @@ describe("the postgres-changes source", function()
       assert.equal("EBUSY", select(3, source:open(ALL)))
     end)
 
-    it("reports partitions under the parent's name, and publishes none without a replica identity", function()
+    it("reports a partition's changes under its parent, "
+      .. "and publishes no partition that lacks a replica identity", function()
       server:ask(PARTITIONED)
       run()
       server:ask "update p set id = id + 1; update p set id = 15 where id = 2; create table p3 partition of p default"
@@ -227,7 +228,7 @@ describe("the postgres-changes source", function()
     local DROP <const> = "insert into t values (1), (2); alter table t drop constraint t_pkey"
     local CHANGE <const> = "update t set id = 3 where id = 1; delete from t where id = 2"
 
-    it("unpublishes the table and fails at startup, and copies the table once it has a key again", function()
+    it("unpublishes the table and fails at startup, but copies the table once it has a key again", function()
       run {}
       server:ask(DROP)
       assert_stops("there is no primary key in public.t")
@@ -287,7 +288,7 @@ describe("the postgres-changes source", function()
     assert_logged "cannot copy public.other again"
   end)
 
-  it("skips the changes that a resync replaces, also when it replays them for a lagging destination", function()
+  it("skips changes from before a table was copied again (resync), even for a destination that lags", function()
     run()
     local behind <const> = json.encode(source.context.positions)
     server:ask "insert into t values (1), (2); delete from t where id = 1"
@@ -300,7 +301,7 @@ describe("the postgres-changes source", function()
     assert.same({ '{"_op":"truncate","_table":"public.t"}', '{"_op":"delete","_table":"public.t","id":2}' }, run())
   end)
 
-  it("delivers the deletes of a new table whose inserts it streamed before the table's initial copy", function()
+  it("delivers a delete from a new table whose inserts were streamed before the table was copied", function()
     local options <const> = { tables = false, publication = "everything" }
     server:ask "create publication everything for all tables"
     run(options)

@@ -112,7 +112,7 @@ describe("postgres-changes after DDL", function()
         "alter table t rename n to x; alter table t rename name to n; alter table t rename x to name", "was renamed to",
       },
     } do
-      it("stops, or copies the table again with columns = add, after " .. name, function()
+      it("stops by default, but copies the table again with columns = add, after " .. name, function()
         server:ask(case[1])
         assert_stops(case[2])
         assert_equal_after_run { columns = "add" }
@@ -167,7 +167,7 @@ describe("postgres-changes after DDL", function()
       ["is created, filled and truncated"] = { CREATE .. "truncate t2", "public.t2 of public.t was truncated" },
       ["is created, filled and dropped"] = { CREATE .. "drop table t2", "public.t2 of public.t was detached" },
     } do
-      it("stops, or copies the table again with partitions = copy, if a partition " .. name, function()
+      it("stops by default, but copies the table again with partitions = copy, if a partition " .. name, function()
         server:ask(case[1])
         assert_stops(case[2])
         assert_equal_after_run { partitions = "copy" }
@@ -175,7 +175,7 @@ describe("postgres-changes after DDL", function()
       end)
     end
 
-    it("marks partial updates of a newly attached partition's rows as _copying until they are copied", function()
+    it("flags updates that omit TOAST values as _copying until a newly attached partition has been copied", function()
       server:ask([[create table t2 (like t); alter table t2 alter name set storage external;
         insert into t2 values (21, repeat('x', 3000));]] .. ATTACH .. "update t set id = 22 where id = 21")
       assert.matches('"_copying":true', assert_equal_after_run({ partitions = "copy" })[1], 1, true)

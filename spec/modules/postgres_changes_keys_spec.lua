@@ -41,7 +41,8 @@ describe("a workflow from postgres-changes", function()
       ["its key is dropped"] = { "alter table a drop constraint a_pkey; insert into a values (3, 3)", false },
       ["its replica identity is removed"] = { "alter table a replica identity nothing", true },
     } do
-      it(("keeps a source table updatable if %s, with keyless = %s"):format(what, keyless), function()
+      it(("does not block the application's updates of a table if %s, with keyless = %s"):format(
+        what, keyless), function()
         source:ask "create table a (id int primary key, v int); insert into a values (1, 1)"
         local file <const> = helper.write(folder .. "/sync.lua", ("return { %s }"):format(steps(keyless)))
         local process <const> = helper.spawn { helper.build .. "/bin/mycorrizal", "workflow", "run", file }
@@ -98,7 +99,8 @@ describe("a workflow from postgres-changes", function()
     },
   } do
     for _, is_stepwise in ipairs { false, true } do
-      it(("replicates a table if %s, with %s"):format(what, is_stepwise and "a run per step" or "one run"), function()
+      it(("replicates a table if %s, and the workflow runs %s"):format(
+        what, is_stepwise and "after each step" or "at the end"), function()
         sync "create table a (id int primary key, v int not null); insert into a values (1, 1), (2, 2)"
         for i, sql in ipairs(statements) do
           if is_stepwise or i == #statements then sync(sql) else source:ask(sql) end

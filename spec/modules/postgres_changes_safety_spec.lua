@@ -87,7 +87,8 @@ describe("postgres-changes", function()
     assert.same({ '{"_op":"delete","_table":"public.c","id":2}' }, source:run { tables = { "t", "c" } })
   end)
 
-  it("finishes the initial copy despite appends, and delivers a row whose key moves past the copied range", function()
+  it("finishes the initial copy during inserts, "
+    .. "and delivers a row whose key is raised above the copy's last key", function()
     server:ask [[create table u (id int primary key); insert into u values (1);
       alter table t alter name set storage external; insert into t select generate_series(1, 100);
       update t set name = repeat('x', 9000) where id = 99; insert into t values (1000000)]]
@@ -123,7 +124,8 @@ describe("postgres-changes", function()
     assert.equal(2, #source:run(options))
   end)
 
-  it("starts a new copy with a truncate after a lost replication slot, even if it is interrupted", function()
+  it("starts a new copy with a truncate after its replication slot is lost, "
+    .. "even if that copy is interrupted", function()
     server:ask "insert into t values (1, 'a'), (2, 'b')"
     source.context.start = "start"
     assert.equal(2, #source:run())

@@ -96,14 +96,14 @@ local READER <const> = [[do $$ declare name text; found int; begin
     perform pg_sleep(0.005);
   end loop; end $$]]
 
-describe("postgres-changes with the source's schema in the destination", function()
+describe("postgres-changes, with a destination that already has the source's schema,", function()
   local server
 
   if postgres.why_not() then return pending(postgres.why_not()) end
   setup(function() server = postgres.start_logical() end)
   teardown(function() server:stop() end)
 
-  describe("and a destination user who is not a superuser", function()
+  describe("run as a non-superuser there,", function()
     local from, to, user, folder
 
     local function run(...)
@@ -136,7 +136,7 @@ describe("postgres-changes with the source's schema in the destination", functio
       assert.equal("t", to:ask "select convalidated from pg_constraint where conname = 'b_a_fkey'")
     end)
 
-    it("copies without a shadow table if it cannot drop a foreign key, and fails if deletes would cascade", function()
+    it("copies without a staging table if it cannot drop a foreign key, and fails if deletes would cascade", function()
       to:ask(CONSTRAINED .. "grant all on a, b to owner")
       from:ask "alter table b add foreign key (a) references a"
       assert.equal(0, run().status)
@@ -146,7 +146,7 @@ describe("postgres-changes with the source's schema in the destination", functio
       assert.equal("2|1", to:ask "select (select count(*) from a), count(*) from b")
     end)
 
-    it("copies directly into the table if it may not create a shadow table", function()
+    it("copies directly into the table if it may not create a staging table", function()
       to:ask "create table a (id int primary key); create table b (id int primary key, a int unique)"
       to:ask "grant all on a, b to owner"
       assert.equal(0, run().status)
@@ -156,7 +156,7 @@ describe("postgres-changes with the source's schema in the destination", functio
       assert.equal("1|1", to:ask "select (select count(*) from a), count(*) from b")
     end)
 
-    it("copies directly into a table that several sources write to, without a shadow table", function()
+    it("copies directly into a table that several sources write to, without a staging table", function()
       local other <const> = server:database "small_other"
       finally(function() other:drop_slots() end)
       other:ask "create table a (id int primary key); insert into a values (3)"

@@ -134,7 +134,7 @@ describe("postgres-changes", function()
     assert.matches("--from start to copy the tables again, or --from now to continue without", message, 1, true)
   end
 
-  it("stops after its data directory is lost, and replaces the table with --from start", function()
+  it("stops after the workflow's data directory is lost, and copies the table again with --from start", function()
     server:ask "insert into t values (1, 'a'), (2, 'b')"
     assert.equal(2, #run { slot = "named" })
     context.place = nil
@@ -145,7 +145,7 @@ describe("postgres-changes", function()
       run { slot = "named" })
   end)
 
-  it("sends a truncate with --from start only if an earlier run has left its publication", function()
+  it("begins a --from start copy with a truncate only if the publication of an earlier run still exists", function()
     server:ask "insert into t values (1, 'a')"
     context.start = "start"
     assert.same({ '{"_op":"copy","_table":"public.t","id":1,"name":"a"}' }, run())
@@ -154,7 +154,7 @@ describe("postgres-changes", function()
     assert.equal('{"_op":"truncate","_table":"public.t"}', run()[1])
   end)
 
-  it("resumes after its data directory is lost, unless it has ever copied a table", function()
+  it("resumes after the workflow's data directory is lost, but only if it has never copied a table", function()
     local options <const> = { slot = "named", copy = false }
     assert.same({}, run(options))
     for id = 1, 2 do
@@ -223,7 +223,8 @@ describe("postgres-changes", function()
     refused "the server discarded the changes since 0/"
   end)
 
-  it("recreates a slot whose position was not stored before a crash", function()
+  it("recreates its replication slot after a crash "
+    .. "between creating the slot and saving its WAL position", function()
     local remember = context.remember
     context.remember = function(place)
       if place.begin then error("killed", 0) end -- Crash after the slot is created, but before its position is stored.
@@ -236,7 +237,7 @@ describe("postgres-changes", function()
     assert.equal("1", server:ask "select count(*) from pg_replication_slots")
   end)
 
-  it("reports missing privileges, views, unknown tables and tables without a key", function()
+  it("fails with a clear error for a missing privilege, a view, an unknown table or a table without a key", function()
     server:ask [[create table plain (id int); create view v as select 1; drop role if exists reader;
       create role reader login password 'x' replication; grant usage on schema public to reader;
       grant select on t to reader]]

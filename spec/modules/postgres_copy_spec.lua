@@ -62,7 +62,7 @@ describe("the initial copy of a table by postgres-changes", function()
     }, seen)
   end)
 
-  it("also delivers an update that a copied row already includes, if a step filters rows", function()
+  it("delivers an update that the copied row already reflects, if a later workflow step filters rows", function()
     server:ask "insert into t select i, 'old' from generate_series(1, 20) i"
     local begin <const> = copies.begin_chunk
     finally(function() copies.begin_chunk = begin end)
@@ -89,13 +89,13 @@ describe("the initial copy of a table by postgres-changes", function()
   end
 
   for name, sql in pairs {
-    ["to one in the copied range"] = "update t set id = -1 where id = 40",
+    ["to a key in the range already copied"] = "update t set id = -1 where id = 40",
     ["twice"] = "update t set id = -1 where id = 40; update t set id = -2 where id = -1",
     ["and is then reused"] = [[update t set id = -1 where id = 40; update t set id = -2 where id = -1;
       update t set id = -1 where id = 39]],
     ["before the row is deleted"] = "update t set id = -1 where id = 40; delete from t where id = -1",
   } do
-    it("preserves the TOAST value of a row, not yet copied, whose key changes " .. name, function()
+    it("preserves the TOAST value of a row that is not yet copied if its key changes " .. name, function()
       server:ask [[alter table t alter name set storage external;
         insert into t select i, repeat(i::text, 3000) from generate_series(1, 40) i]]
       assert_equal_despite(sql)

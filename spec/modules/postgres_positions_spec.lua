@@ -10,13 +10,13 @@ local postgres <const> = require "spec.support.postgres"
 local positions <const> = require "connectors.postgres.positions"
 local sessions <const> = require "connectors.postgres.session"
 
-describe("a new writer of the positions table in PostgreSQL", function()
+describe("a new writer of the postgres destination's checkpoint table", function()
   local server
 
   setup(function() server = postgres.start() end)
   teardown(function() server:stop() end)
 
-  it("terminates a frozen former writer after a lock timeout, and takes over on its next attempt", function()
+  it("terminates a frozen former writer that holds the lock, and takes over on its next attempt", function()
     local parameters <const> = assert(connection_options.read({ url = server.url }, { name = "spec" }))
     local former <const> = assert(sessions.open(parameters, 60))
     local session <const> = assert(sessions.open(parameters, 60, { lock_timeout = "50ms" }))

@@ -70,7 +70,7 @@ describe("a batch of concurrent commands from several Redis clients", function()
 end)
 
 describe("a pipeline of Redis GET commands", function()
-  it("gets the same replies as single GETs: missing, empty, wrong type, in MULTI, unauthenticated", function()
+  it("gets the same replies as single GETs, also for missing keys, wrong types, in MULTI and without AUTH", function()
     local folder <const> = helper.new_folder()
     local node <const>, address = door.start(folder)
     local client <close> = resp.connect(address)

@@ -104,7 +104,7 @@ describe("a Redis client", function()
     assert.matches('^>%["invalidate" %*%["limit', client:read())
   end)
 
-  on_both("can run no-writes scripts during CLIENT PAUSE WRITE", function(client, other)
+  on_both("can run scripts with the no-writes flag during CLIENT PAUSE WRITE", function(client, other)
     local script <const> = "#!lua flags=no-writes\nreturn 7"
     local sha <const> = client:ask("script", "load", script):sub(2, -2)
     client:ask("function", "load", "#!lua name=l\nredis.register_function { function_name = 'seven', "
@@ -141,7 +141,7 @@ describe("a Redis client", function()
     assert.equal('*["pong" ""]', ask(other, "ping"))
   end)
 
-  on_both("has its errors counted by command and by code", function(client)
+  on_both("has its errors counted in INFO, by command and by error code", function(client)
     ask(client, "config resetstat")
     send(client, "set text -", "llen text", "get text", "incr text", "get", "select 99", "blpop text 0", "hello 9")
     for _ = 1, 8 do client:read() end

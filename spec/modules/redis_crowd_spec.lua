@@ -39,7 +39,7 @@ local function start(limit)
 end
 
 describe("many clients of the redis module", function()
-  it("can hold ten thousand connections with little memory, despite a soft limit of 1,024 files", function()
+  it("can open 10,000 connections with little server memory, despite a soft limit of 1,024 open files", function()
     local client <const>, crowd <const>, address <const>, stop <const> = start "-Sn 1024"
     finally(stop)
     local before <const> = fact(client, "used_memory")
@@ -51,7 +51,7 @@ describe("many clients of the redis module", function()
     assert.equal("+OK", client:ask("set", "k", 1))
   end)
 
-  it("are capped so that the node keeps enough file descriptors under a low ulimit", function()
+  it("are limited in number under a low ulimit, so that the node keeps enough file descriptors", function()
     local client <const>, crowd <const>, _, stop <const> = start "-n 600"
     finally(stop)
     crowd(700)
@@ -82,11 +82,13 @@ describe("the commands of busy Redis clients", function()
     end
   end
 
-  it("are delayed for batching with 50 clients, but never with 16", function()
+  it("are briefly delayed to form batches if there are 50 clients, but never if there are 16", function()
     local talk <const> = start_busy()
     assert.equal(0, talk(16))
     helper.wait_until("commands to be gathered", 60, function() return talk(50) > 0 end)
   end)
 
-  it("are never delayed with gather = false", function() assert.equal(0, start_busy "gather = false"(50)) end)
+  it("are never delayed to form batches with gather = false", function()
+    assert.equal(0, start_busy "gather = false"(50))
+  end)
 end)

@@ -37,9 +37,9 @@ describe("DUMP and RESTORE", function()
     rdb.assert_same(from, to)
   end
 
-  it("restore Valkey's dump of every type", function() move_all(theirs, ours) end)
+  it("accept Valkey's DUMP payload of every type", function() move_all(theirs, ours) end)
 
-  it("dump every type in a form that Valkey restores", function()
+  it("produce payloads of every type that Valkey can restore", function()
     move_all(ours, theirs)
     assert.same(ours("XREVRANGE", "long stream", "+", "-"), theirs("XREVRANGE", "long stream", "+", "-"))
     assert.equal(2, theirs("PFCOUNT", "hll"))

@@ -50,7 +50,7 @@ describe("hash field TTLs", function()
     for i, line in ipairs(transcripts[1]) do assert.equal(line, transcripts[2][i]) end
   end
 
-  it("have Valkey's replies, errors and notifications", function()
+  it("produce the same replies, errors and notifications as in Valkey", function()
     for protocol = 2, 3 do
       compare(function(run, _, client)
         client:ask("hello", protocol)
@@ -82,7 +82,7 @@ describe("hash field TTLs", function()
     end)
   end)
 
-  it("expire in the background, and delete the key with its last field", function()
+  it("remove expired fields in the background, and delete the key when its last field expires", function()
     compare(function(run, await)
       run "hset h a 1 b 2"
       run "pexpireat h 4000000000000"
@@ -146,7 +146,7 @@ describe("hash field TTLs", function()
     assert.equal('*["live" "1"]', ask(client, "hgetall large"))
   end)
 
-  it("make a read of a hash with many expired fields wait until expired fields are freed", function()
+  it("make a read of a hash with 12,000 expired fields return only the live field, and free memory first", function()
     local client <close> = resp.connect(address)
     ask(client, "hset crowded live 1")
     for _, line in ipairs { "hkeys crowded", [[eval "return redis.pcall('hkeys', 'crowded')" 0]] } do

@@ -5,7 +5,7 @@ local resp <const> = require "spec.support.resp"
 
 local MIB <const> = 1024 * 1024
 
-describe("an atomic Redis write that exceeds one log record", function()
+describe("an atomic Redis write that is too large for one replication log record", function()
   local folder, node, client
 
   local function start()

@@ -128,7 +128,7 @@ describe("Redis clients that block, subscribe or cache", function()
     assert.matches("client_output_buffer_limit_disconnections:1", client:ask("info", "stats"))
   end)
 
-  it("can pipeline a write and an MGET of more keys than fit into one log record", function()
+  it("can pipeline a write and an MGET of 3,000 keys", function()
     local client <close> = resp.connect(address)
     local words = { "mget" }
     for i = 1, 3000 do words[i + 1] = "absent" .. i end
@@ -137,7 +137,7 @@ describe("Redis clients that block, subscribe or cache", function()
     assert.equal("*[" .. ("$-1 "):rep(2999) .. "$-1]", client:read())
   end)
 
-  it("get an empty database after its septum is deleted", function()
+  it("see an empty database after the septum that stores the database is deleted", function()
     local client <close> = resp.connect(address)
     client:ask("select", 9)
     assert.equal("+OK", client:ask("set", "k", 1))

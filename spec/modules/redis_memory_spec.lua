@@ -91,7 +91,7 @@ describe("a node with a memory limit", function()
     assert.equal("+OK", client:ask("set", "again", VALUE))
   end)
 
-  it("counts each COPY of a collection in full, although copies share memory until a restart", function()
+  it("counts each COPY of a collection at its full size, although the copies share memory until a restart", function()
     local cluster <const> = start { "a" }
     finally(function() cluster:close() end)
     local client <close> = connect(cluster, "a")
@@ -205,7 +205,8 @@ describe("a node with a memory limit", function()
     assert.is_true(peak(cluster, replica) < LIMIT)
   end)
 
-  it("rejects writes that a smaller replica cannot hold, and stays under the limit after a failover", function()
+  it("rejects writes that a replica with a lower limit cannot store, "
+    .. "and stays under its limit after a failover", function()
     local limits <const> = { a = 2 * LIMIT, b = 2 * LIMIT, c = 2 * LIMIT }
     local cluster <const> = start({ "a", "b", "c" }, limits)
     finally(function() cluster:close() end)

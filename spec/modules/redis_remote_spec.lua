@@ -13,7 +13,7 @@ local function has_stopped(pid)
   return true
 end
 
-describe("the redis module without users", function()
+describe("the redis module, which serves only local clients while no users exist,", function()
   it("rejects a client that hides its address by resetting the connection before it is accepted", function()
     local folder <const> = helper.new_folder()
     local node <const>, address <const> = redis_nodes.start(folder)

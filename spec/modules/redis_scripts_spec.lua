@@ -144,7 +144,7 @@ describe("Redis scripts", function()
     assert.equal('*["message" "news" "yes"]', listener:read())
   end)
 
-  it("that run longer than the node's lease fail with the time limit error, and are not retried", function()
+  it("that outlast the node's leadership lease fail with the time limit error, and are not retried", function()
     local own <const> = helper.new_folder()
     local hasty <const>, at = start(own, "--lease", "200ms", "--script-time", "220ms")
     finally(function()

@@ -57,7 +57,7 @@ describe("server commands of the redis module", function()
     end
   end)
 
-  it("abort a MULTI that has SELECT, SUBSCRIBE, or SCRIPT FLUSH before EVALSHA, after a write", function()
+  it("abort a MULTI in which a write is followed by SELECT, by SUBSCRIBE, or by SCRIPT FLUSH and EVALSHA", function()
     local client <close> = resp.connect(address)
     client:ask "flushall"
     for _, lines in ipairs {
@@ -103,7 +103,7 @@ describe("server commands of the redis module", function()
     end)
   end)
 
-  it("hold writes or all commands during CLIENT PAUSE", function()
+  it("delay writes during CLIENT PAUSE WRITE, and all commands during CLIENT PAUSE", function()
     compare(function(note, client, other)
       local id <const> = other:ask("client", "id"):sub(2)
       note(client:ask("client", "pause", 600000, "write"))
@@ -264,7 +264,7 @@ describe("options of the redis module", function()
   end)
 end)
 
-describe("the septum kind of a Redis database", function()
+describe("the septum that stores a Redis database", function()
   local function start(options)
     local folder <const> = helper.new_folder()
     local node <const>, address = door.start(folder, ("septum = %q"):format(options))
@@ -285,10 +285,12 @@ describe("the septum kind of a Redis database", function()
     ["min_in_sync=1 types=yes"] = "durable", ["kind=cache"] = "cache", ["eviction=lru size=1MB"] = "cache",
     ["level=memory"] = "cache", ["size=1MB"] = "cache",
   } do
-    it(("is %s with %s"):format(kind, options), function() assert.equal(kind, kind_after_write(start(options))) end)
+    it(("is of kind %s if the module's septum option is '%s'"):format(kind, options), function()
+      assert.equal(kind, kind_after_write(start(options)))
+    end)
   end
 
-  it("is not changed by the module's options if the septum already exists", function()
+  it("keeps its kind, whatever the module's options are, if it already exists", function()
     local node <const>, address = start "types=yes"
     assert.equal(0, helper.pulse(node, { "septum", "create", "redis0", "--kind", "cache", "--shards", "1" }).status)
     assert.equal("cache", kind_after_write(node, address))

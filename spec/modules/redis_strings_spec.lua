@@ -187,7 +187,7 @@ describe("the redis module's strings", function()
     compare { { "getrange", "h", "16", "-1" }, { "pfmerge", "m", "h" }, { "pfcount", "m" } }
   end)
 
-  it("make PFADD fail with INVALIDOBJ if they hold a truncated sparse HyperLogLog", function()
+  it("are rejected by PFADD with INVALIDOBJ if they contain a truncated sparse HyperLogLog", function()
     for _, runs in ipairs { "", "\x00", "\x7f" } do
       compare { { "set", "h", "HYLL\1" .. ("\0"):rep(11) .. runs } }
       assert.matches("^%-INVALIDOBJ", ours:ask("pfadd", "h", "a"))

@@ -112,7 +112,7 @@ describe("the redis module's data type commands", function()
     }, 2)
   end)
 
-  it("leave the target of SMOVE unchanged if it has the member", function()
+  it("leave the destination set of SMOVE unmodified if it already contains the member", function()
     compare({
       "sadd source a b", "copy source target", "watch target", "smove source target a", "multi", "scard target", "exec",
       "smembers source", "smove source source b", "smembers source",
@@ -249,7 +249,7 @@ describe("the redis module's data type commands", function()
     assert.equal(":200", client:ask("xtrim", "rough", "maxlen", "~", 1))
   end)
 
-  it("create the consumer on an empty XREADGROUP, but do not modify the stream on later empty reads", function()
+  it("create the consumer when XREADGROUP first finds no entries, and write nothing on later empty reads", function()
     local client <close> = resp.connect(address)
     client:ask("xgroup", "create", "calm", "g", "$", "mkstream")
     assert.equal("*-1", client:ask("xreadgroup", "group", "g", "ann", "streams", "calm", ">"))

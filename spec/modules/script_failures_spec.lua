@@ -48,7 +48,7 @@ describe("an application script", function()
     helper.remove(folder)
   end)
 
-  it("that waits to be restarted has its messages buffered, while requests to it fail immediately", function()
+  it("that has failed receives buffered messages once it restarts, but until then requests to it fail", function()
     open [[
       for _, subject in ipairs { "event", "mixed", "unused" } do
         node.cytoplasm:subscribe(subject, function() state.count = state.count + 1 end)
@@ -100,7 +100,7 @@ describe("an application script", function()
     assert.matches("aborted 3 times", await "node.modules.app.error")
   end)
 
-  it("is not marked as failed for raising errors that only repeat the time limit message", function()
+  it("is not marked as failed if it raises its own errors with the text of the time limit error", function()
     open()
     local message <const> = request "spin()"
     for _ = 1, 3 do assert.matches("too long", request(("error(%q)"):format(message))) end
@@ -120,7 +120,7 @@ describe("an application script", function()
       end)]])
   end)
 
-  it("is not aborted for briefly sleeping in C, but is for an endless loop of sleeps #unix_tools", function()
+  it("is not aborted for short sleeps in C code, but is aborted for an endless loop of them #unix_tools", function()
     open(nil, [[for _ = 1, 8 do os.execute "sleep 0.1" end]])
     assert.not_matches("too long", log())
     assert.matches("too long", request [[while true do os.execute "sleep 0.1" end]])

@@ -43,13 +43,13 @@ describe("a reloaded script", function()
     check_change_between_runs(body, function() script:reload(WATCH .. body) end)
   end)
 
-  it("receives the state although the time limit of stop() has cancelled a task that it spawned", function()
+  it("receives the state that stop() returns, even if a task that stop() spawned had to be cancelled", function()
     script:open("", "task.spawn(task.sleep, '1h') return 'kept'")
     script:reload "node.inherited = state"
     assert.equal("kept", script:eval "node.inherited")
   end)
 
-  it("gets resync if the old version's watch handler is cancelled", function()
+  it("gets a `resync` event on its watch if the old version's handler was cancelled during a change", function()
     script:open [[
       assert(assert(node.mycel:septum("keys", { kind = "durable", hyphae = 1 })):watch("", function()
         node.is_handling = true
@@ -67,7 +67,7 @@ describe("a reloaded script", function()
     assert.same({ "resync", "next" }, script:await "node.seen[2] and node.seen")
   end)
 
-  it("passes each of two subscriptions to one subject its own backlog", function()
+  it("delivers the pending messages of two subscriptions to the same subject to the right subscription", function()
     local body <const> = [[
       node.counts = node.counts or { 0, 0 }
       for i = 1, 2 do
@@ -84,7 +84,7 @@ describe("a reloaded script", function()
     assert.same({ 10, 10 }, script:await "node.counts[1] + node.counts[2] == 20 and node.counts")
   end)
 
-  it("lets a running handler finish its read through a loader", function()
+  it("lets a running handler finish a cache read that is waiting for a read-through loader", function()
     script:open [[
       local prices = assert(assert(node.mycel:septum("prices", { kind = "cache" })):loader(function()
         node.is_loading = true
@@ -108,7 +108,7 @@ describe("a reloaded script", function()
       task.await(function(callback) return %s end)
       node.has_finished = true]]):format(wait)
     for holder, body in pairs {
-      ["in its state"] = "state = task.start(function() %s end)",
+      ["stored in the script's state"] = "state = task.start(function() %s end)",
       ["that holds a lock"] = "task.spawn(function() local _ <close> = assert(node.nodosum:lock 'a') %s end)",
     } do
       it(("lets a task %s finish its wait for a %s"):format(holder, name), function()
@@ -141,7 +141,7 @@ describe("a reloaded script", function()
     assert.same({ begun = 1, finished = 1 }, script:eval "node.counts")
   end)
 
-  it("keeps serving requests while the reload waits for a request that the old version never answers", function()
+  it("keeps serving other requests while the reload waits for a request that is never answered", function()
     script:open [[
       node.cytoplasm:subscribe("audited", function(msg) node.last = msg end)
       node.cytoplasm:subscribe("served", function() return true end)]]

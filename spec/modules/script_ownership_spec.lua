@@ -48,7 +48,7 @@ describe("an application script", function()
 
   local function ask(subject) return node.cytoplasm:request(subject, "", { timeout = "20s" }) end
 
-  it("keeps correct local variables after the watchdog has logged a long traceback of its handler", function()
+  it("keeps its local variables intact when the node logs a long traceback of its slow handler", function()
     open((([[local function slow(argument)
         os.execute "sleep 1.3"
         return true
@@ -66,7 +66,7 @@ describe("an application script", function()
     open [[local lock = assert(node.nodosum:lock "door")
       node.jobs:work("slow", function()
         node.cytoplasm:publish("working", "")
-        task.sleep "3500ms" -- longer than the drain
+        task.sleep "3500ms" -- longer than a reload waits for running handlers
         node.cytoplasm:publish("held", tostring(lock.held))
       end)]]
     local seen <const> = {}
@@ -78,7 +78,7 @@ describe("an application script", function()
     assert(node.nodosum:lock("door", { wait = "20s" })):unlock()
   end)
 
-  it("has the HTTP routes of a failed version removed from the server that it keeps in its state", function()
+  it("that fails to reload has its new routes removed from the HTTP server that its versions share", function()
     local function add(path) return ("assert(state:route('GET', %q, function() end)) "):format(path) end
     open('state = assert(require("mycorrizal.http").serve { listen = "127.0.0.1:0" }) ' .. add "/first", "return state")
     reload("if not state.has_second then " .. add "/second" .. "state.has_second = true end", "return state")
@@ -133,7 +133,7 @@ describe("an application script", function()
     assert.is_true(eval "next(node.jobs.workers) == nil")
   end)
 
-  it("on reload lets a running job finish with its lock, and cancels a handler that never ends", function()
+  it("lets a running job finish with its lock during a reload, and cancels a handler that never ends", function()
     open [[
       node.jobs:work("q", function()
         local lock = assert(node.nodosum:lock "job")
@@ -180,7 +180,7 @@ describe("an application script", function()
     helper.wait_until("the new word", 20, function() return ask "word" == "two" end)
   end)
 
-  it("is restarted with its state and growing delays when a spawned task fails", function()
+  it("is restarted with its saved state, after increasing delays, when a task that it spawned fails", function()
     open([[
       local times = state or {}
       times[#times + 1] = require("mycorrizal.io.loop").now_ms()

@@ -147,7 +147,7 @@ describe("an application script", function()
       for i, key in ipairs(seen) do assert.equal(tostring(i), key) end
     end)
 
-    it("delivers the rest of a watch's batch to the new version, which resumes from a watch token", function()
+    it("delivers a watch's unhandled changes to the new version, which resumes from the watch's token", function()
       local body <const> = [[
         state = state or { count = 0 }
         local keys = assert(node.mycel:septum("keys", { kind = "durable", hyphae = 1 }))
@@ -185,7 +185,8 @@ describe("an application script", function()
       assert.same({ ticks = ticks, begun = 1, finished = 1, may_finish = true }, eval "node.counts")
     end)
 
-    it("replaces the routes of the HTTP server in its state, unless the new version fails to start", function()
+    it("replaces the routes of the HTTP server that its versions share, "
+      .. "unless the new version fails to start", function()
       local function version(text, limit)
         return SERVER:gsub("announce.*", "") .. ([[
           node.cytoplasm:subscribe("address", function() return server.address end)
@@ -202,7 +203,7 @@ describe("an application script", function()
       assert.equal("two", post("12345").body)
     end)
 
-    it("keeps what only a route uses until a later version replaces that route", function()
+    it("keeps a subscription open while an old version's HTTP route uses it, until that route is replaced", function()
       local function version(name, has_route)
         return SERVER:gsub("announce.*", "") .. ([[
           local subscription = assert(node.cytoplasm:subscribe("%s", function() return "open" end))
@@ -238,7 +239,7 @@ describe("an application script", function()
       assert.equal("old", (ask("run", "return (''):mark()")))
     end)
 
-    it("closes its libuv handles and the resources that their callbacks opened, unless its state has them", function()
+    it("closes its libuv handles and what their callbacks opened, except those stored in the script's state", function()
       open([[
         local uv = require "luv"
         local function tick(subject)

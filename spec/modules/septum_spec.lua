@@ -8,7 +8,7 @@ local lag <const> = require "spec.support.lag"
 local record <const> = require "mycorrizal.record"
 local task <const> = require "mycorrizal.task"
 
-describe("the workflow connector", function()
+describe("in a workflow,", function()
   local folder, node
 
   before_each(function()
@@ -51,11 +51,11 @@ describe("the workflow connector", function()
     }
   end
 
-  it("stream, as a source, passes the conformance suite", function() check(conformance.source(new_stream)) end)
+  it("the stream source passes the connector conformance suite", function() check(conformance.source(new_stream)) end)
 
-  it("stream, as a source, reports its backlog", function() lag(new_stream()) end)
+  it("the stream source reports its backlog", function() lag(new_stream()) end)
 
-  describe("stream, as a source with injected errors,", function()
+  describe("the stream source, with injected errors,", function()
     local place, handle
 
     before_each(function()
@@ -97,7 +97,7 @@ describe("the workflow connector", function()
       end)
     end
 
-    it("retries a failed commit of its position without waiting for another message", function()
+    it("retries a failed commit of its offset without waiting for another message", function()
       fail_call("stream", "reached", 1)
       place.feed(1, 1)
       local _, part, position = assert(place.side.read(handle))
@@ -113,7 +113,7 @@ describe("the workflow connector", function()
     end)
   end)
 
-  it("septum, as a source, passes the connector conformance suite", function()
+  it("the septum source passes the connector conformance suite", function()
     check(conformance.source(function()
       local septum <const> = assert(node.mycel:septum(new_name(), { kind = "durable", hyphae = 1 }))
       return {
@@ -134,7 +134,7 @@ describe("the workflow connector", function()
     end))
   end)
 
-  it("septum, as a source, reports the keys that have changed since its last run", function()
+  it("the septum source reports the keys that have changed since its last run", function()
     local septum <const> = assert(node.mycel:septum("users", { kind = "durable" }))
     assert(septum:put_many { ada = { name = "Ada" }, bo = { name = "Bo" }, eve = 7 })
     local position, got = nil, {}
@@ -162,7 +162,7 @@ describe("the workflow connector", function()
     read { ada = { id = "ada", gone = true }, bo = { id = "bo", name = "Bob" } }
   end)
 
-  it("septum, as a destination, stores the last record of each key, and rejects a record without a key", function()
+  it("the septum destination stores the last record of each key, and rejects a record without a key", function()
     local options = { septum = "orders", key = "id", prefix = "o:" }
     local destination = assert(connector.destination("septum", options, { node = node }))
     assert(destination:write([[
@@ -179,7 +179,7 @@ describe("the workflow connector", function()
     assert.is_nil(septum:get("o:3"))
   end)
 
-  it("for septa and streams writes to an existing septum or stream that has non-default options", function()
+  it("the septum and stream destinations write to an existing septum or stream with non-default options", function()
     assert(node.mycel:septum("few", { kind = "durable", hyphae = 2 }))
     assert(node.cytoplasm:stream("wide", { partitions = 3 }))
     local septum = assert(connector.destination("septum", { septum = "few", key = "id" }, { node = node }))
@@ -192,7 +192,7 @@ describe("the workflow connector", function()
     assert.equal(2, count)
   end)
 
-  it("septum, as a destination, rejects a write with EFENCED after a newer writer has taken over", function()
+  it("the septum destination rejects a write with EFENCED after a newer writer has taken over", function()
     local options = { septum = "orders", key = "id", as = "json" }
     local old = assert(connector.destination("septum", options, { node = node }))
     assert(old:write('{"id":1,"price":1.10}\n'))
@@ -201,7 +201,7 @@ describe("the workflow connector", function()
     assert.equal('{"id":1,"price":1.20}', node.mycel:septum("orders"):get("1"))
   end)
 
-  it("stream, as a destination, stores each record once if some are resent after a crash", function()
+  it("the stream destination stores each record once if some are resent after a crash", function()
     local options = { stream = "orders", key = "id" }
     local first, place = connector.destination("stream", options, { node = node })
     place = json.decode(json.encode(place)) -- The destination's state is stored as JSON.

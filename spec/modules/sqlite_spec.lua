@@ -42,7 +42,7 @@ describe("the sqlite destination", function()
     assert.equal("1|last1|7\n2||7", ask("select * from keyed order by id"))
   end)
 
-  it("stores its source position with the rows, and rejects an older writer with EFENCED", function()
+  it("stores a checkpoint with the rows, and rejects a writer that has been replaced with EFENCED", function()
     ask("create table t (id int)")
     local old = assert(open { table = "t" })
     assert(old:write({ { id = 1 } }, nil, 10))

@@ -54,7 +54,7 @@ local WRITES <const> = [[do $$ begin for i in 1..1000000 loop
   commit; perform pg_sleep(0.01);
 end loop; end $$]]
 
-describe("workflow verify and resync", function()
+describe("the commands `workflow verify` and `workflow resync`", function()
   local server, maria, from, folder, file, processes
   local count = 0
 
@@ -209,7 +209,7 @@ describe("workflow verify and resync", function()
     assert.matches("the destination is behind", (run(3, "verify", "hot", "--patience", "500ms")), 1, true)
   end)
 
-  it("complete a resync of a stopped workflow, although the workflow is killed at each step", function()
+  it("finish copying a table again although the workflow is killed three times during the resync", function()
     local ask <const> = define "sqlite"
     run(0, "run", "--once")
     ask "insert into words values ('extra', 0); delete from words where n < 100"
@@ -232,7 +232,7 @@ describe("workflow verify and resync", function()
     assert.matches("remove or change the rows of public.hot", select(2, run(1, "resync", "log")), 1, true)
   end)
 
-  it("report an unfinished copy of a workflow that runs on a node, and resync it through pulse", function()
+  it("report an unfinished table copy if the workflow runs in a node, and copy a table again through pulse", function()
     local ask <const> = define "postgres"
     ask "alter table words add constraint blocks check (n <> 2000)"
     local node <const> = helper.start_node(folder, "--config",

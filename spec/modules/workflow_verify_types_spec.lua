@@ -51,7 +51,7 @@ local function statements(types)
     table.concat(columns, ", "), table.concat(first, ", "), table.concat(second, ", ")), table.concat(swaps, "; ")
 end
 
-describe("workflow verify, on tables that the destinations have created,", function()
+describe("`workflow verify`, on tables that the workflow's destinations have created,", function()
   local server, maria, folder, file, workflow
 
   if postgres.why_not() or mysql.why_not() then return pending(postgres.why_not() or mysql.why_not()) end
@@ -108,7 +108,7 @@ describe("workflow verify, on tables that the destinations have created,", funct
   end)
 
   for _, engine in ipairs { "mariadb", os.getenv "VERIFY_ENGINES" == "all" and "mysql" or nil } do
-    it("detects a changed value of each type of " .. engine, function()
+    it("detects a changed value of each column type of " .. engine, function()
       if mysql.why_not_engine(engine) then return pending(mysql.why_not_engine(engine)) end
       local source <close> = mysql.start_with_binlog(engine)
       check(engine, '"mysql-changes", tables = "shop.*"', source:fresh "shop", MYSQL_TYPES, "set sql_mode = ''; ")

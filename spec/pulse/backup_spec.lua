@@ -110,7 +110,7 @@ describe("a backup that is managed with pulse", function()
     pulse("user", "remove", "bob", "--yes")
   end)
 
-  it("is restored to the cluster's own store with --force, which fences the cluster", function()
+  it("is restored to the cluster's own store with --force, after which the running cluster rejects writes", function()
     pulse("put", "carts", "again", "first")
     local time = newest_time()
     pulse("put", "carts", "again", "second")

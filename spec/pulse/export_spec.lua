@@ -66,7 +66,7 @@ describe("pulse export", function()
     ours("FUNCTION", "FLUSH")
   end)
 
-  it("contains no partial transaction, and loses no key that is renamed or moved meanwhile", function()
+  it("writes no partial transaction, and loses no key that is renamed or moved during the export", function()
     local server <close> = start "Redis"
     ours("EVAL", "for i = 1, ARGV[1] do redis.call('SET', i, 100) redis.call('HSET', 'h' .. i, 'n', 0) end", 0,
       ACCOUNTS)
@@ -199,7 +199,7 @@ describe("pulse export", function()
   end)
 
   for old, code in pairs { node = "ENOTSUP", primary = "EVERSION" } do
-    it("warns and reads key by key if the " .. old .. " is of an earlier release", function()
+    it("warns and reads key by key, without a snapshot, if the " .. old .. " is of an earlier release", function()
       local server <close> = start "Redis"
       local client <const>, notes <const> = assert(pulse_client.connect(cluster.nodes.n1.socket)), {}
       local _ <close> = setmetatable({}, { __close = function() client:close() end })

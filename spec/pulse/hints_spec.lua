@@ -45,7 +45,7 @@ describe("pulse", function()
     assert.equal(2, select(2, ran.err:gsub("type _ to see the next ones", "")))
   end)
 
-  it("does not iterate over an ordinary function or an endless iterator", function()
+  it("prints an ordinary function or an endless iterator as a function, without calling it", function()
     assert.matches("^function: 0x?%x+\n$", pulse("-e", "function() print 'called' end").out)
     assert.matches("^function: ", pulse("-e", "hypha:events { follow = true }").out)
   end)

@@ -273,7 +273,7 @@ describe("pulse import", function()
     assert.same({ 2, 1 }, { task.deadline(60, following.wait_end, following), call(here, "DBSIZE") })
   end)
 
-  it("sees a change even if the source replies before the request's write call has returned", function()
+  it("detects a changed key even if Redis replies before pulse's call that sends the request has returned", function()
     start_node()
     local settings <const> = { host = "127.0.0.1", port = tonumber(server.port), tls = false, timeout = 5 }
     local source <close> = sources.open(settings)

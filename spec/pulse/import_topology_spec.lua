@@ -180,12 +180,12 @@ describe("pulse import", function()
       for i = 1, 20 do masters[1]:ask("-c", "set", "k" .. i, i) end
     end)
 
-    it("reports the total of old keys in all shards if --replace has an empty source", function()
+    it("reports how many old keys remain in all shards after --replace from an empty source", function()
       for _, tag in ipairs { "{a}", "{b}" } do sharded("SET", tag, 1) end
       assert.matches("redis-slots-* still has 2 keys", import(1, start().url, "--cluster", "--replace").out, 1, true)
     end)
 
-    it("copies and follows all masters, into a database or into the cluster listener", function()
+    it("copies and follows all masters, into one database or, with --cluster, into the sharded keyspace", function()
       assert.matches("redis0: 20 keys", import(0, replica.url).out)
       assert.equal("7", ours("GET", "k7"))
       for i = 1, 5 do sharded("SET", "old" .. i, i) end

@@ -2,7 +2,7 @@ local helper = require "spec.support.helper"
 local json = require "mycorrizal.json"
 local task = require "mycorrizal.task"
 
-describe("pulse, for delayed messages, schedules and jobs,", function()
+describe("the pulse CLI for jobs and schedules", function()
   local folder, node
 
   setup(function()
@@ -60,7 +60,7 @@ describe("pulse, for delayed messages, schedules and jobs,", function()
     helper.wait_until("dead jobs", 60, function() return pulse("jobs").out:find(queue .. " +0 +0 +" .. count) end)
   end
 
-  it("retries more than one page of dead jobs, in push order for each key", function()
+  it("retries 1,100 failed (dead) jobs, and they run in their original order for each key", function()
     local worker <const> = task.start(pulse, "-e", [[
       local has_failed, remaining, last_by_key, misplaced = {}, 1100, {}, 0
       assert(jobs:limit("ordered", { key_concurrency = 1 }))
@@ -83,7 +83,7 @@ describe("pulse, for delayed messages, schedules and jobs,", function()
     assert.equal("0\n", worker:join().out)
   end)
 
-  it("purges the dead jobs of a queue, but not its waiting jobs", function()
+  it("purges the failed (dead) jobs of a queue, but not its waiting jobs", function()
     assert.equal(0, pulse("-e", [[
       local remaining = 1010
       for i = 1, remaining do task.spawn(jobs.push, jobs, "purged", i, { retries = 0 }) end
@@ -126,7 +126,7 @@ describe("pulse, for delayed messages, schedules and jobs,", function()
     assert.matches("sync +0 +0 +0 +false +4", pulse("jobs").out)
   end)
 
-  it("lists a running job's key, and shows whether it has a successor or was cancelled", function()
+  it("lists a running job with its key, and shows whether a follow-up job is queued or it was cancelled", function()
     assert.equal(0, pulse("jobs", "limit", "poll", "--concurrency", "1").status)
     assert.equal(0, pulse("jobs", "push", "poll", "1", "--unique", "a", "--key", "acme").status)
     local take <const> =

@@ -82,8 +82,8 @@ describe("pulse", function()
     end)
   end)
 
-  -- Would catch: a response that exceeds the node's buffer for a slow client.
-  it("returns 40 values of 1 MiB each", function()
+  -- The response must not exceed the node's buffer for a slow client.
+  it("prints all keys of a scan that returns 40 values of 1 MiB each", function()
     local large = ("x"):rep(1 << 20)
     for i = 1, 40 do
       assert.equal(0, helper.pulse(node, { "put", "carts", "large:" .. i, "--file", "-" }, large).status)
@@ -157,7 +157,7 @@ describe("pulse", function()
     assert.matches("the keys are in different shards", apart.err)
   end)
 
-  it("updates a key with a function of the processor policy", function()
+  it("updates a key with `process`, which runs a Lua function that a policy defines", function()
     local path = helper.write(folder .. "/counts.lua", [[
 return {
   kind = "processor",
@@ -181,7 +181,7 @@ return {
     assert.matches("EPOLICY", pulse("process", "carts", "p", "nothing").err)
   end)
 
-  it("accepts KIND/NAME of a built-in policy instead of a file", function()
+  it("accepts the name of a built-in policy, such as placement/weighted, instead of a policy file", function()
     assert.matches("^placement/weighted: ", done("policy", "check", "placement/weighted"))
     assert.matches("^SEPTUM ", done("policy", "try", "placement/weighted"))
     assert.equal(1, pulse("policy", "diff", "placement/weighted").status) -- It differs from the active policy.

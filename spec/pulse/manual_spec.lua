@@ -1,4 +1,4 @@
--- Catches: a command that is missing from a man page.
+-- Checks that the man pages cover every command.
 
 local command = require "mycorrizal.command"
 local helper = require "spec.support.helper"
@@ -40,7 +40,7 @@ describe("the man page", function()
   end)
 
   for _, name in ipairs({ "mycorrizal.1", "pulse.1" }) do
-    it(name .. " has no Markdown and no placeholder left", function()
+    it(name .. " contains no leftover Markdown or placeholder", function()
       local page <const> = read_page(name)
       for _, pattern in ipairs({ "`", "\n|", "\n#", "%]%(", "&%l+;", "\n@%u+@", "\n\n" }) do
         assert.is_nil(page:match(pattern .. "[^\n]*"))

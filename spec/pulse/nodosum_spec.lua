@@ -161,7 +161,7 @@ describe("pulse on three nodes", function()
     assert.same({ a = true, b = true, c = true }, seen)
   end)
 
-  -- Would catch: lines that are lost, duplicated, sorted by node instead of time, or filtered wrongly.
+  -- Log lines must not be lost, duplicated, sorted by node instead of time, or filtered wrongly.
   it("merges the logs of all nodes by time, and filters them by level", function()
     local before, last = 0, {}
     for _, line in ipairs(lines(ask(nodes.b, "log", "--all"))) do
@@ -179,7 +179,7 @@ describe("pulse on three nodes", function()
     for _, one in ipairs { following, standing } do one:kill("sigterm") end
   end)
 
-  it("campaigns in an election, and resigns when it exits", function()
+  it("runs as a candidate in an election with `campaign`, and resigns when it exits", function()
     local ran = helper.pulse(nodes.b, { "campaign", "nightly", "--for", "50ms", "--json" })
     assert.equal(0, ran.status, ran.err)
     local gained = lines(ran.out)[1]
@@ -206,7 +206,7 @@ describe("pulse on three nodes", function()
     assert.equal(2, helper.pulse(nodes.a, { "transfer", "nothing", "a" }).status)
   end)
 
-  -- Would catch: a handover that is reported too early or with the old epoch, or that goes to a non-candidate.
+  -- The transfer must not be reported too early or with the old epoch, and must not go to a non-candidate.
   it("transfers the leadership of an election to another candidate", function()
     local candidates = {}
     for _, name in ipairs(NAMES) do candidates[name] = start_pulse(nodes[name], "campaign", "rota") end
@@ -233,7 +233,7 @@ describe("pulse on three nodes", function()
     for _, name in ipairs(NAMES) do candidates[name]:kill("sigterm") end
   end)
 
-  -- Would catch: a priority that does not reach the policy, or is forgotten.
+  -- The priority must reach the policy, and must still apply in later elections.
   it("elects the candidate with the highest --priority under the policy `preferred`", function()
     local path = "lua/mycorrizal/policy/election/%s.lua"
     assert.equal(0, helper.pulse(nodes.a, { "policy", "apply", path:format("preferred") }).status)

@@ -3,7 +3,7 @@ local helper = require "spec.support.helper"
 local json = require "mycorrizal.json"
 local terminals = require "spec.support.terminal"
 
--- Catches: a policy that is applied, shown, compared or rolled back incorrectly.
+-- Tests how pulse applies, shows, compares and rolls back policies.
 describe("pulse policy", function()
   local folder, node
 
@@ -37,7 +37,7 @@ describe("pulse policy", function()
     assert.same({ careful = false, gentle = true, hurried = false }, balance)
   end)
 
-  it("shows a policy's option values separately from its source template", function()
+  it("shows a policy's option values, and its source code both with and without those values", function()
     local original = ask("policy", "show", "balance/careful")
     ask("policy", "apply", "balance/careful", "mib_per_s=9")
     local active = ask("policy", "show", "balance")
@@ -162,7 +162,7 @@ return {
     assert.matches("failed, back to", ask("policy", "history", "placement")[1].event)
   end)
 
-  it("previews the moves of a placement policy", function()
+  it("previews how many shards a placement policy would move", function()
     local path = "lua/mycorrizal/policy/placement/rendezvous.lua"
     for _, change in ipairs(ask("policy", "try", path)) do
       assert.same({ 0, 0 }, { change.moved, change.primaries }) -- No shard moves, because there is only one node.

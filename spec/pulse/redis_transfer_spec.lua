@@ -112,7 +112,7 @@ describe("Redis data", function()
     assert.matches("must allow FUNCTION LIST", pulse(1, "import", server.url, "--replace").err)
   end)
 
-  it("that --replace leaves in a database that is empty in the source is reported", function()
+  it("that remains after --replace, because the source's database is empty, is reported by pulse import", function()
     source "FLUSHDB"
     source "SAVE"
     for _, from in ipairs { server.url, server.folder .. "/dump.rdb" } do
@@ -147,7 +147,7 @@ describe("Redis data", function()
     end
   end)
 
-  it("is restored from a backup into the databases that it was in after SWAPDB", function()
+  it("is restored from a backup into the swapped databases if SWAPDB ran before the backup", function()
     fill(ours)
     pulse(0, "backup", "now")
     ours("SWAPDB", 0, 1)

@@ -2,7 +2,7 @@ local helper = require "spec.support.helper"
 local json = require "mycorrizal.json"
 local terminals = require "spec.support.terminal"
 
-describe("pulse -e", function()
+describe("pulse, when it runs Lua code,", function()
   local folder, node
 
   setup(function()
@@ -104,7 +104,7 @@ describe("pulse -e", function()
     assert.equal(1000, #json.decode(helper.pulse(node, { "-e", code:gsub("200000", "1000"), "--json" }).out))
   end)
 
-  it("runs a file or a pipe as one chunk, and stops at the first error", function()
+  it("runs a file or a pipe as one script, and stops at the first error", function()
     local code = "#!/usr/bin/env pulse\nlocal prefix = 'tmp:'\nprint(prefix)\nerror('stop')\nprint('too far')\n"
     local path = helper.write(folder .. "/clean.lua", code)
     local shown = ":4: stop\n    4 | error('stop')\n"
@@ -112,7 +112,7 @@ describe("pulse -e", function()
     assert.same({ out = "tmp:\n", err = "stdin" .. shown, status = 2 }, helper.pulse(node, {}, code))
   end)
 
-  it("runs nothing of a script with a syntax error", function()
+  it("runs no part of a script that has a syntax error", function()
     local ran = helper.pulse(node, {}, "print('first')\nif then end\n")
     assert.same({ "", 2 }, { ran.out, ran.status })
     assert.matches("^stdin:2: ", ran.err)
@@ -196,7 +196,7 @@ describe("a resource that a pulse session creates", function()
     helper.wait_until("the locks to be free", 30, function() return locked() == '{ "lasting" }\n' end)
   end)
 
-  it("is released if it is a consumer, subscription, service, RPC function, candidacy or task", function()
+  it("is released when the session ends: a consumer, subscription, service, RPC function, candidacy or task", function()
     local begun = helper.pulse(node, { "-e", [[
       assert(cytoplasm:stream("kept", { subjects = { "kept.>" } })):consume("billing", print)
       assert(cytoplasm:subscribe("a.b", print))
@@ -304,7 +304,7 @@ describe("the REPL", function()
     terminal:await("105 100 9 110 97 109 101 10 9 10 255 9 ")
   end)
 
-  it("joins a pasted chain of method calls, and escapes the line break of a key", function()
+  it("runs a pasted multi-line method chain as one statement, and prints a newline in a key as an escape", function()
     terminal:paste('mycel.carts\n  :put("two\\nlines", "v")\n:scan carts two\n')
     terminal:await("two\\x0alines")
   end)

@@ -64,7 +64,7 @@ describe("pulse restore", function()
     assert.same({ "secret-before", "after" }, { backed_up("old"), backed_up("orders") })
   end)
 
-  it("reaches a time before `backup claim`, which itself completes a backup before it returns", function()
+  it("can restore a time before `backup claim` took the object store back, and the claim makes a backup", function()
     pulse("restore", "--at", "0s", "--force")
     pulse("backup", "claim")
     assert.equal("after", backed_up("orders"))
@@ -101,7 +101,7 @@ describe("pulse restore", function()
     end
   end)
 
-  it("lets the first Redis command succeed after it has replaced that command's database", function()
+  it("replaces a Redis database so that a connected client's next command succeeds", function()
     local below = helper.new_folder()
     local config = helper.write(below .. "/config.lua", 'return { modules = { { "redis", listen = "127.0.0.1:0" } } }')
     local server = helper.start_node(below, "--store", "file:" .. below .. "/store", "--config", config)

@@ -33,7 +33,7 @@ describe("pulse", function()
     end
   end)
 
-  it("reports a local variable from a failed input as unset, instead of reading it as nil", function()
+  it("raises an error, instead of returning nil, for a local variable whose defining REPL input failed", function()
     local ran = helper.pulse(node, { "-i" }, "local p = 'tmp:' error 'x'\ntostring(p)\np = 1\np\n")
     assert.equal("1\n", ran.out)
     assert.matches("the variable 'p' has no value", ran.err)
@@ -58,11 +58,11 @@ describe("pulse", function()
     assert.matches("a task that an earlier input started has failed: pulse:1: late\n", ran.out)
   end)
 
-  it("prints both entries if a number key and a string key have the same JSON name", function()
+  it("prints both entries as JSON if a table has the keys 1 and '1'", function()
     assert.equal('{"1":"b","[1]":"a"}\n', helper.pulse(node, { "--json", "-e", '{ [1] = "a", ["1"] = "b" }' }).out)
   end)
 
-  it("does not roll back a sharding policy because it rejects a resharding", function()
+  it("keeps a sharding policy active after the policy has rejected a resharding", function()
     local path = helper.write(folder .. "/pins.lua", [[return {
       kind = "sharding", doc = "Pins one tenant.",
       shard = function() return { strategy = "hash", pins = { ["acme:"] = 4 } } end,

@@ -11,7 +11,7 @@ local function corrupt_first_file(directory, pattern)
 end
 
 describe("pulse scrub", function()
-  it("repairs a corrupt journal and Raft log, and fails for a corrupt segment without a replica", function()
+  it("repairs a corrupt journal and Raft log, but fails for a corrupt stream file that has no replica", function()
     local cluster <const> = require("spec.support.cluster").new({ "a" }, { expect = 1 })
     finally(function() cluster:close() end)
     cluster:start { "a" }

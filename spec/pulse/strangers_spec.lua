@@ -6,7 +6,7 @@ local terminals = require "spec.support.terminal"
 
 local HOSTILE <const> = "\27]0;gone\7\27[2Jforged\nline"
 
-describe("untrusted text", function()
+describe("untrusted text with control characters", function()
   local folder, node
 
   setup(function()
@@ -19,7 +19,7 @@ describe("untrusted text", function()
     helper.remove(folder)
   end)
 
-  it("is escaped within one table cell, also in redirected output", function()
+  it("is escaped in pulse's tables so that it stays in one cell, even if the output is redirected", function()
     assert.equal(0, helper.pulse(node, { "user", "set", "root", "--role", "admin" }).status)
     helper.pulse({ socket = node.admin }, { "get", "carts", HOSTILE })
     local seen = helper.wait_until("the refusal", 30, function()
@@ -30,7 +30,7 @@ describe("untrusted text", function()
     assert.not_matches("[^%C\n]", seen)
   end)
 
-  it("is escaped on a terminal, but `get` prints it unchanged to a pipe", function()
+  it("is escaped by `pulse get` on a terminal, but printed unchanged to a pipe", function()
     assert.equal(0, helper.pulse(node, { "septum", "create", "carts" }).status)
     assert.equal(0, helper.pulse(node, { "put", "carts", "k", HOSTILE }).status)
     assert.equal(HOSTILE, helper.pulse(node, { "get", "carts", "k" }).out)

@@ -51,7 +51,7 @@ describe("pulse", function()
     assert.equal("orders.8\teight\n", pulse("fetch", "orders", "late", "--from", "2"))
   end)
 
-  it("fetches with the options of an existing group, and retains them", function()
+  it("fetches with the filter of an existing consumer group, and leaves that filter unchanged", function()
     pulse("-e", [[
       local stream = cytoplasm:stream("shared", {})
       assert(stream:consume("mail", { filter = "shared.mail" })):close()
@@ -90,7 +90,7 @@ describe("pulse", function()
     assert.equal("work", ask("consumers", "hard")[1].group)
   end)
 
-  it("delivers copies of a retried dead letter to every group", function()
+  it("delivers a new message to other consumer groups even if it copies a retried dead letter's headers", function()
     pulse("-e", [[
       local first, second = assert(cytoplasm:stream("first", {})), assert(cytoplasm:stream("second", {}))
       assert(cytoplasm:stream("first-dead", {}))
@@ -148,7 +148,7 @@ describe("pulse", function()
     assert.matches("new", pulse("-e", 'print(cytoplasm:stream("latest"):select()[1].data)'))
   end)
 
-  it("does not retry a dead letter into an interest stream whose consumer group was removed", function()
+  it("does not retry a dead letter if its stream has interest retention and its consumer group was removed", function()
     poison("wanted", '{ keep = "interest" }', 1)
     pulse("stream", "forget", "wanted", "work")
     assert.matches("no longer has the group work", helper.pulse(node, { "dlq", "retry", "wanted-dead" }).err)

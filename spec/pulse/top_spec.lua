@@ -59,7 +59,7 @@ describe("pulse top", function()
   end)
 end)
 
-describe("pulse config and doctor", function()
+describe("`pulse config` and `pulse doctor`", function()
   it("show each option's value and origin, and the node's health", function()
     local folder = helper.new_folder()
     local file = helper.write(folder .. "/c.lua", 'return { labels = { zone = "a" }, timeout = "3s" }')

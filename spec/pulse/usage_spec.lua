@@ -29,7 +29,7 @@ describe("an invalid invocation", function()
     },
   }
 
-  it("of pulse with a token instead of a path in PULSE_TOKEN does not print the token", function()
+  it("of pulse, in which PULSE_TOKEN holds a token instead of a file's path, does not print the token", function()
     local ran = helper.run_program { "env", "PULSE_TOKEN=the-secret", helper.build .. "/bin/pulse", "status" }
     assert.matches("PULSE_TOKEN must name a file", ran.err)
     assert.is_nil(ran.err:find "the%-secret")

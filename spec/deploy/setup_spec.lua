@@ -22,7 +22,7 @@ local function run_setup(os_release, raft_version)
 end
 
 describe("scripts/setup", function()
-  it("lists the requirements on a system that is not derived from Debian", function()
+  it("lists the found and missing dependencies on a system that is not derived from Debian", function()
     local status, output = run_setup(FEDORA, "0.18.0")
     assert.matches("found +libuv.*missing +raft 0.22", output)
     assert.equal(1, status)

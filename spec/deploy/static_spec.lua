@@ -124,7 +124,7 @@ describe("a statically linked service in an empty root directory", function()
     stop()
   end
 
-  it("serves pulse if it is built with pkg-config, and reports that it cannot load modules", function()
+  it("works with the pulse CLI if built with pkg-config, and reports that it cannot load modules", function()
     root = build("c", PKG_CONFIG, "hello")
     check_service()
 
@@ -134,7 +134,7 @@ describe("a statically linked service in an empty root directory", function()
     assert.matches("mount /proc", refusal("", "", "1000000000"))
   end)
 
-  it("serves pulse if it is built with CMake", function()
+  it("works with the pulse CLI if it is built with CMake", function()
     root = build("cmake", CMAKE, "build/hello")
     check_service()
   end)
@@ -145,7 +145,7 @@ describe("a statically linked service in an empty root directory", function()
     stop()
   end)
 
-  it("serves pulse if it is written in Go", function()
+  it("works with the pulse CLI if it is written in Go", function()
     root = build("go", GO_MODULE .. GO, "hello")
     check_service()
   end)

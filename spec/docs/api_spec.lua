@@ -61,7 +61,7 @@ describe("the C API", function()
     end))
   end)
 
-  it("has no stale entry in the list of functions that need no asynchronous form", function()
+  it("declares every function that is listed as blocking-only, and has no _async form of it", function()
     for name in pairs(is_listed) do assert.truthy(functions[name] and not functions[name .. "_async"], name) end
   end)
 

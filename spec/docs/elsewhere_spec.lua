@@ -23,7 +23,7 @@ describe("the manual", function()
     assert(#places <= ELSEWHERE_MAX, table.concat(places, "\n"))
   end)
 
-  it("has `spec:` markers only for specs that mention the marked page", function()
+  it("marks a page as tested by a spec file only if that file mentions the page", function()
     for _, page in ipairs(all) do
       local spec <close> = page.marks.spec and assert(io.open(page.marks.spec))
       if spec then assert.matches(page.path, spec:read "a", 1, true) end

@@ -87,7 +87,7 @@ describe("the documentation tools", function()
       dialect.convert(page, string.upper))
   end)
 
-  it("remove the check and no-promise comments from a page", function()
+  it("remove the hidden <!--check--> and <!--no-promise--> test markers from a page", function()
     assert.equal("A.\n\n| B. |\n",
       dialect.convert("A.<!--no-promise:link-->\n\n| B.<!--check:c/b#b--> |\n", string.upper))
   end)

@@ -109,7 +109,7 @@ for _, path in ipairs(chosen_pages()) do
 
     for at, block in ipairs(page.blocks) do
       if pages.is_test(page, block) then
-        it(("line %d, %s"):format(block.line, block.language), function()
+        it(("has a working example at line %d (%s)"):format(block.line, block.language), function()
           if block.marks.file then assert(is_used(page, at), "nothing on the page uses " .. block.marks.file) end
           if block.marks.as then return assert.is_nil(find_other(block, block.marks.as)) end
           if why_not then return pending(why_not) end

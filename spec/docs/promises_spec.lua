@@ -131,12 +131,12 @@ local function find_problems(path, text, mutants)
   return table.concat(problems, "\n")
 end
 
-describe("the promises in the manual", function()
+describe("the guarantees in the manual", function()
   local contents <const> = source.read "docs/README.md":match "\n## Embedding the library\n(.-)\n## "
   local mutants <const>, pages <const> = read_mutants(source.read(MUTANTS)), {}
   for name in contents:gmatch "\n| %b[]%((.-)%)" do pages[#pages + 1] = "docs/" .. name end
 
-  it("are checked in the eleven pages on embedding, which end with the guarantees", function()
+  it("are collected from eleven pages, the last of which is docs/guarantees.md", function()
     assert.same({ 11, GUARANTEES }, { #pages, pages[#pages] })
   end)
 
@@ -148,7 +148,7 @@ describe("the promises in the manual", function()
     end
   end
 
-  it("are reported if their marker is malformed, or their test or mutant is missing", function()
+  it("fail the check if their test marker is missing, malformed, or names an unknown test or mutation", function()
     local planted <const> = read_mutants "a.c: b\n  sim --swarm --with crash --without pause\n  #one\n- c\n+ d\n"
     local GOOD <const> = "- It holds.<!--check:sim:crash#one-->\n"
     assert.equal("", find_problems(GUARANTEES, GOOD .. "- See.<!--no-promise:link-->\n", planted))

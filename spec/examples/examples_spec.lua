@@ -1,5 +1,5 @@
--- The example hosts, as a newcomer has them: built against an installed library, three instances each. Run by
--- `scripts/test install`; EXAMPLES names the folder of the programs.
+-- Runs three instances of each example program, built against an installed library as a user would build it. Run by
+-- `scripts/test install`; EXAMPLES names the directory of the programs.
 
 local helper <const> = require "spec.support.helper"
 local uv <const> = require "luv"
@@ -7,12 +7,12 @@ local task <const> = require "mycorrizal.task"
 
 local PROGRAMS <const> = os.getenv("EXAMPLES") or error("EXAMPLES is not set: run scripts/test install")
 
-describe("the example", function()
+describe("the example program", function()
   local folder, before, running
 
   before_each(function()
     folder, before, running = helper.new_folder(), uv.cwd(), {}
-    uv.chdir(folder) -- nodes keep their state where they are started
+    uv.chdir(folder) -- Nodes store their data in the working directory.
   end)
 
   after_each(function()
@@ -34,8 +34,8 @@ describe("the example", function()
     running[i] = nil
   end
 
-  describe("web", function()
-    -- One connection: sends `request`, and gives what came until `enough(text)` or the end.
+  describe("`web`", function()
+    -- Sends `request` on a new connection. Returns the data received until `enough(text)` is true or the peer closes.
     local function talk(instance, request, enough)
       local socket <close> = setmetatable({ tcp = uv.new_tcp() }, { __close = function(self) self.tcp:close() end })
       local text = ""
@@ -59,7 +59,7 @@ describe("the example", function()
       return tonumber(answer:match("^HTTP/1.1 (%d+)")), answer:match("\r\n\r\n(.*)\n"), answer:match("session=%x+")
     end
 
-    it("counts the visits of a session on all instances, over the death of one, and limits them together", function()
+    it("shares sessions and a rate limit among its instances, even after one instance is killed", function()
       start "web"
       local cookie
       helper.wait_until("the first visit", 20, function()
@@ -79,7 +79,7 @@ describe("the example", function()
       helper.wait_until("the limit", 20, function() return get(2 + math.random(0, 1)) == 429 end)
     end)
 
-    it("brings what is said on one instance to the others", function()
+    it("delivers a WebSocket chat message from one instance to a client of another", function()
       start "web"
       helper.wait_until("the cluster", 20, function() return get(1) == 200 end)
       local upgrade = "GET / HTTP/1.1\r\nHost: x\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
@@ -89,7 +89,7 @@ describe("the example", function()
       local reader = task.spawn(function()
         heard = talk(2, upgrade, function(text) return text:find("hello", 1, true) end)
       end)
-      -- A frame of text of five bytes; a mask of zeros leaves it as it is.
+      -- A WebSocket text frame of five bytes. The all-zero mask leaves the payload unchanged.
       helper.wait_until("the line", 10, function()
         talk(3, upgrade .. "\x81\x85\0\0\0\0hello", function(text) return text:find("hello", 1, true) end)
         return heard
@@ -99,7 +99,7 @@ describe("the example", function()
     end)
   end)
 
-  it("notes shares notes and changes between libevent loops, and hands its leadership over", function()
+  it("`notes` shares notes among its libevent-based instances, and elects a new leader if the leader stops", function()
     local function curl(instance, path, ...)
       local url <const> = ("http://127.0.0.1:%d%s"):format(8100 + instance, path)
       return helper.run_program({ "curl", "--silent", "--noproxy", "*", "--write-out", "|%{http_code}", url, ... }).out
@@ -127,7 +127,7 @@ describe("the example", function()
     assert.equal("tea|200", curl(helper.wait_until("another leader", 20, find_leader), "/shopping"))
   end)
 
-  it("scheduler goes on with the next day when the one who closes the books dies", function()
+  it("`scheduler` continues its daily job on another instance after the leader is killed", function()
     start "scheduler"
     local function last(instance)
       local process = running[instance]

@@ -8,7 +8,7 @@ local subjects <const> = require "spec.footprint.subject"
 local SEED <const>, STEPS <const> = 1, 30
 
 describe("the check for leftovers of deleted data", function()
-  it("detects leaked memory, leaked files, a deleted value in the backup, and a journaled read", function()
+  it("detects leaked memory, leaked files, a deleted value in the backup, and a read that writes to disk", function()
     local subject <close> = subjects.open(helper.build, "leftovers")
     local found <const> = {}
     for _, finding in ipairs((leftovers.find(subject, SEED, STEPS))) do found[finding.name] = finding.text end
@@ -44,12 +44,12 @@ describe("the comparison of two releases", function()
     assert.matches("before:.*ENOTFOUND.*after:.*EINVAL", compare("other_code", {}, compare_results))
   end)
 
-  it("accepts a listed intended difference, and reports it if the results no longer differ", function()
+  it("accepts a difference that is listed as intended, and fails if that difference does not occur", function()
     assert.equal("", compare("other_code", OTHER_CODE, compare_results))
     assert.equal("a listed difference still applies: planted", compare(nil, OTHER_CODE, compare_results))
   end)
 
-  it("detects an unlisted cost increase, and a listed cost change that did not happen", function()
+  it("detects an unlisted increase in resource use, and a listed change that did not happen", function()
     local costs <const> = { ["counters: memory at rest"] = { change = "lower", reason = "planted" } }
     local failures <const> = compare("extra_work", { costs = costs }, function(comparison)
       comparison:compare_costs "counters"

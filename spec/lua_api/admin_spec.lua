@@ -32,7 +32,7 @@ describe("the admin server", function()
     connected:close()
   end)
 
-  it("does not treat a TCP client that resets before it is accepted as a Unix socket client", function()
+  it("does not mistake a TCP client for a Unix socket client if the connection is reset before accept", function()
     local from
     local listener = assert(stream.listen("127.0.0.1:0", function(accepted)
       from = accepted.from
@@ -72,7 +72,7 @@ describe("the admin server", function()
     assert.is_nil(rawget(_G, "mine"))
   end)
 
-  it("returns output that handlers print between two evaluations with the next evaluation", function()
+  it("buffers what a session's handlers print, and returns it with the session's next evaluation", function()
     local connected <close> = connect()
     local heard = false
     local _ <close> = assert(node.cytoplasm:subscribe("noise.done", function() heard = true end))

@@ -60,7 +60,7 @@ describe("a Lua API call", function()
     end)
   end
 
-  it("to an exposed function rejects a nil between its arguments", function()
+  it("to a function that was registered with expose() rejects a nil between the arguments", function()
     assert.error_matches(function() node.hypha:call("echo", 1, nil, 3) end, "item 2 of the list is nil")
     assert.equal(1, node.hypha:call("echo", 1, nil))
   end)
@@ -117,7 +117,7 @@ describe("a Lua API call", function()
     end)
   end
 
-  it("checks if_absent only against the previous value when put_collection writes a list in parts", function()
+  it("to put_collection with if_absent stores the whole list, even if it is written in several parts", function()
     local items = {}
     for i = 1, 1500 do items[i] = i end
     assert(s:put_collection("k", "list", items, { if_absent = true }))
@@ -173,7 +173,7 @@ describe("a Lua API call", function()
     end)
   end
 
-  it("to advertise a service logs the message that its failed health check returns", function()
+  it("to advertise() logs the error message of the service's failed health check", function()
     local said, report = nil, stub(core, "report")
     report.invokes(function(text) said = text end)
     finally(function() report:revert() end)

@@ -23,7 +23,7 @@ describe("write-behind", function()
     end))
   end
 
-  it("delivers every change although its handler fails, and resumes at its position when reopened", function()
+  it("retries changes after its handler fails, and resumes where it stopped when it is reopened", function()
     local mirror, calls, failures = {}, 0, 0
     local function handler(batch)
       calls = calls + 1
@@ -73,7 +73,7 @@ describe("write-behind", function()
     assert.same({ "put a", "expire a" }, seen)
   end)
 
-  it("delivers deletions of uncached keys, but not loads or invalidations, which watches see as put and del", function()
+  it("receives deletions of uncached keys, but unlike a watch, no cache loads or invalidations", function()
     local cache = assert(node.mycel:septum("rows", { kind = "cache", hyphae = 1 }))
     local watched = {}
     local _ <close> = assert(cache:watch("", function(event)

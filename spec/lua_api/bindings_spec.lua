@@ -54,7 +54,7 @@ describe("the C bindings of the Lua library", function()
     assert.same({ [0] = true, true, true, true }, shards)
   end)
 
-  it("compute the shards that a sharding policy would give to keys", function()
+  it("compute the shard of each key under a range-based sharding policy", function()
     local sharding <const> = { strategy = "range", splits = { "m" } }
     local shards <const> = require "mycorrizal.policies".shards_of(sharding, 2, { "a", "m", "z" })
     assert.same({ 0, 1, 1 }, shards)

@@ -163,7 +163,7 @@ describe("every Lua API call", function()
     end
   end)
 
-  it("also rejects a misspelt http.serve option or campaign handler name", function()
+  it("rejects a misspelt name, including the options of http.serve and the callbacks of an election", function()
     local ok, raised = pcall(require("mycorrizal.http").serve, { listen = "127.0.0.1:0", client = "ca.pem" })
     assert.is_false(ok)
     assert.matches("did you mean clients%?", raised)

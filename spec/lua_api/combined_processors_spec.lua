@@ -2,7 +2,8 @@ require "mycorrizal"
 local task = require "mycorrizal.task"
 local testing = require "mycorrizal.testing"
 
-describe("entry processors that are applied from several files with combine = true", function()
+describe("entry processors (server-side Lua functions) that are installed from several "
+  .. "files with combine = true", function()
   local node, carts
 
   local function file(name, result, padding)
@@ -19,14 +20,14 @@ describe("entry processors that are applied from several files with combine = tr
     carts = assert(node.mycel:septum("carts", {}))
   end)
 
-  it("retain a file that was applied without combine, and replace only the file with the same name", function()
+  it("replace only the installed file of the same name, even if it was installed without combine", function()
     assert(node.nodosum:apply_policy("processor", "first", file("a", "a1")))
     assert(combine("second", file("b", "b1", "\n-- file 0000000000000000 00000001\n")))
     assert(combine("first", file("a", "a2")))
     assert.same({ "a2", "b1" }, { carts:process("k", "a"), (carts:process("k", "b")) })
   end)
 
-  it("are all retained when they are applied concurrently, and reapplying a file changes nothing", function()
+  it("are all retained if they are installed concurrently, and installing a file again changes nothing", function()
     local tasks = {}
     for i = 1, 8 do tasks[i] = task.spawn(function() assert(combine("m" .. i, file("p" .. i, i))) end) end
     for _, applying in ipairs(tasks) do applying:join() end
@@ -44,7 +45,7 @@ describe("entry processors that are applied from several files with combine = tr
     for i = 1, 100 do assert.equal(2 * i, (carts:process("k", "p" .. i))) end
   end)
 
-  it("are rejected if their names collide, they are too large together, or they are not processors", function()
+  it("are rejected if two have the same name, the files are too large, or the policy kind is wrong", function()
     assert(combine("first", file("a", 1, ("x"):rep(40000))))
     assert.matches("two files define the processor a", (select(2, combine("second", file("a", 2)))))
     assert.equal("ETOOBIG", select(3, combine("second", file("b", 2, ("x"):rep(40000)))))
@@ -54,13 +55,13 @@ describe("entry processors that are applied from several files with combine = tr
     assert.equal(1, (carts:process("k", "a")))
   end)
 
-  it("stop running when the last version is rolled back", function()
+  it("can no longer be called after their only installation is rolled back", function()
     assert(combine("first", file("a", 1)))
     assert(node.nodosum:rollback_policy "processor")
     assert.equal("EPOLICY", select(3, carts:process("k", "a")))
   end)
 
-  it("cannot be applied by passing only a file name to apply_policy", function()
+  it("cannot be installed by passing only a file name to apply_policy", function()
     assert.error_matches(function() node.nodosum:apply_policy "carts.lua" end, "takes a kind, a name and the source")
   end)
 end)

@@ -16,7 +16,7 @@ describe("transactions", function()
     helper.remove(folder)
   end)
 
-  it("write several keys with the same hash tag under one version", function()
+  it("write several keys that share a {hash tag}, and give the keys the same version number", function()
     local version, results = septum:commit {
       { "put", "{u:7}.cart", { items = 3 } }, { "incr", "{u:7}.total", 12 }, { "del", "{u:7}.nothing" },
       { "append", "{u:7}.log", "ab" },
@@ -178,7 +178,7 @@ describe("transactions", function()
     assert.is_nil(septum:get "{c}half")
   end)
 
-  it("commit in task.shield() although the caller is cancelled", function()
+  it("still commit if the caller is cancelled while task.shield() protects them", function()
     task.spawn(function()
       local caller = assert(task.current())
       task.shield(septum.transaction, septum, "{c}", function(tx)
@@ -204,7 +204,7 @@ describe("transactions", function()
     end
   end)
 
-  it("read back a table as it was when it was put, even if the caller has modified it since", function()
+  it("return from tx:get the table as it was at tx:put, even if the caller has modified it since", function()
     assert.same({ n = 1 }, septum:transaction("{c}", function(tx)
       local cart = { n = 1 }
       tx:put("{c}cart", cart)
@@ -213,7 +213,7 @@ describe("transactions", function()
     end))
   end)
 
-  it("made by update() return the stored value, and not later modifications of the table", function()
+  it("that update() runs return the stored table, without changes that were never stored", function()
     local version = assert(septum:put("cart", { n = 1 }))
     assert.same({ { n = 1 }, version }, { septum:update("cart", function(cart) cart.n = 2 end) })
     local returned = septum:update("cart", function(cart)
@@ -224,7 +224,7 @@ describe("transactions", function()
     assert.same({ { n = 3 }, { n = 3 } }, { returned, (septum:get "cart") })
   end)
 
-  it("raise an error that names a list item that is not a table", function()
+  it("raise an error with the item's index if an item of a commit or put_many list is not a table", function()
     assert.error_matches(function() septum:put_many { "a", "b" } end, "put_many: item 1 of the list is a string")
     assert.error_matches(function() septum:commit { "put", "a", 1 } end, "commit: item 1 of the list is a string")
   end)

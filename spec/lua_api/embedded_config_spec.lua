@@ -42,18 +42,18 @@ describe("the configuration of an embedded node", function()
     assert.matches("have no effect, because no_lua is set", log_of("return { septa = {} }", "no_lua"))
   end)
 
-  it("may test for env() and redefine functions, and causes no warning for valid sections", function()
+  it("causes no warning if it is valid, even if it checks whether env() exists or redefines table.concat", function()
     assert.not_matches("no effect", log_of [[
       function table.concat() return "carts" end
       return { septa = { [env and env "NO_SUCH_VARIABLE" or table.concat()] = {} } }
     ]])
   end)
 
-  it("causes a warning that names the node option if it has the key memory #modules", function()
+  it("warns that `memory` must be passed as a node option instead #modules", function()
     assert.matches("pass the node option 'memory'", log_of "return { memory = '1GiB' }")
   end)
 
-  it("can be checked as a file that redefines table.concat() or builds a very long list", function()
+  it("does not break `mycorrizal check` by redefining table.concat() or building a very long list", function()
     local file <const> = helper.write(directory .. "/node.lua", [[
       function table.concat() error "only for this file" end
       local list = {}

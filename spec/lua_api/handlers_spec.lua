@@ -212,7 +212,7 @@ describe("a Lua handler", function()
     for _, try in ipairs(tries) do try:join() end
   end)
 
-  describe("that returns the successful result `nil, version`", function()
+  describe("that returns `nil, version` (no value, but not an error)", function()
     local function swap_new(key) return septum():swap(key, 1) end
 
     it("completes its job", function()
@@ -235,7 +235,7 @@ describe("a Lua handler", function()
       assert.same({ "later" }, { (node.cytoplasm:request("versioned", "")), log[1] })
     end)
 
-    it("has no result as a loader", function()
+    it("counts as 'key not found' if it is a cache loader", function()
       local loader <close> = assert(septum():loader(function() return swap_new "loader" end))
       assert.same({}, { loader:get "absent" })
     end)
@@ -251,7 +251,7 @@ describe("a Lua handler", function()
     end)
   end)
 
-  it("for jobs waits for a lock that an earlier job has passed on, but not for its own", function()
+  it("for jobs waits for a lock that an earlier job still holds, but gets EBUSY if it locks twice", function()
     local codes <const> = {}
     local _ <close> = assert(node.jobs:work("locking", function()
       local lock <const>, _, code <const> = task.try(node.nodosum.lock, node.nodosum, "seat", { wait = "20s" }):result()
@@ -299,7 +299,8 @@ describe("a Lua handler", function()
     assert.same({ "endless", "ended", "next", "ended" }, events)
   end)
 
-  it("may finish its job within the drain time on close, or the job is requeued with no attempt used", function()
+  it("may finish its job while its node closes, "
+    .. "but a job that exceeds the drain time is requeued with no attempt counted", function()
     local started, cancelled = 0, false
     assert(node.jobs:work("short", { drain = "1m" }, function()
       started = started + 1

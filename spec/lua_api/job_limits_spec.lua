@@ -74,7 +74,7 @@ describe("a job queue", function()
     assert.error_matches(function() jobs:push("q", 1, { key = 7 }) end, "key must be a string")
   end)
 
-  it("lets a unique job push a successor with the same ID, directly or in a transaction", function()
+  it("lets a running unique job push a follow-up job with the same ID, directly or in a transaction", function()
     local seen <const>, septum <const> = {}, assert(node.mycel:septum("s", { kind = "durable" }))
     local options <const> = { unique = "poll", successor = true }
     local _ <close> = assert(jobs:work("q", function(job)
@@ -89,7 +89,7 @@ describe("a job queue", function()
     assert.same({ 1, 2, 3 }, seen)
   end)
 
-  it("gets jobs with their schedule's key, and skip_overlap skips a run while the last job is unfinished", function()
+  it("gives a cron job its schedule's key, and with skip_overlap skips a run until the last job ends", function()
     assert(assert(jobs:cron("keyed", "@yearly", "other", { key = "acme" })):fire())
     assert.equal("acme", helper.wait_until("its job", 20, function() return jobs:list("other")[1] end).key)
     assert(node.cytoplasm:cron("keyed"):remove())
@@ -99,7 +99,7 @@ describe("a job queue", function()
     assert.equal(1, #jobs:list "q")
   end)
 
-  it("postpones a job only once its handler returns, without counting an attempt", function()
+  it("applies job:postpone() only after the handler returns, and does not count the run as an attempt", function()
     local postponed, was_slot_free
     assert(jobs:limit("q", { concurrency = 1 }))
     assert(jobs:push("q", 1, { unique = "a", retries = 0 }))
@@ -145,11 +145,11 @@ describe("a job queue", function()
     assert.equal("after valid", jobs:list("q")[1].data)
   end
 
-  it("rejects a successor from a cancelled attempt, even if the current attempt runs on the same node", function()
+  it("rejects a follow-up job from a cancelled attempt, even if the new attempt runs on the same node", function()
     assert_only_valid_attempt_pushes(function(data, options) return jobs:push("q", data, options) end)
   end)
 
-  it("rejects a successor that a cancelled attempt pushes in a transaction", function()
+  it("rejects a follow-up job that a cancelled attempt pushes in a transaction", function()
     local septum <const> = assert(node.mycel:septum("s", { kind = "durable" }))
     assert_only_valid_attempt_pushes(function(data, options)
       return septum:transaction("k", function(tx) tx:push("q", data, options) end)
@@ -217,7 +217,7 @@ describe("a job queue", function()
     assert.equal("timed out", jobs:list("q")[1].note)
   end)
 
-  it("holds a job's concurrency slot until a closing node has ended its handler, and then requeues the job", function()
+  it("counts a job as running until a closing node has stopped its handler, and then requeues the job", function()
     local state <const> = start_slow_job { drain = "10ms" }
     local closing <const> = task.start(node.close, node)
     assert_slot_is_kept(state)

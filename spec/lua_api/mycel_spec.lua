@@ -22,7 +22,7 @@ describe("a septum", function()
     assert.equal(version, found)
   end)
 
-  it("reports a frequently read key as hot, including reads that bypass the event loop", function()
+  it("lists a frequently read key among the hot keys, and counts reads that bypass the event loop", function()
     assert(septum:put("hottest", 1))
     for _ = 1, 20000 do assert(septum:get("hottest")) end
     helper.wait_until("the key", 20, function()
@@ -85,7 +85,7 @@ describe("a septum", function()
     assert.equal(1, (septum:get("job")))
   end)
 
-  it("rejects fencing tokens if it is a cache, which could forget them", function()
+  it("of the kind cache rejects writes with a fencing token, because a cache could forget the token", function()
     local cache = assert(node.mycel:septum("pages", { kind = "cache", hyphae = 1 }))
     local done, message, code = cache:put("k", 1, { fence = "import:7" })
     assert.is_nil(done)

@@ -38,7 +38,7 @@ describe("opening a septum or stream", function()
     return outcomes
   end
 
-  it("checks only the given options against an existing septum", function()
+  it("compares only explicit options, not defaults, with those of an existing septum", function()
     assert(node.mycel:septum("carts", "kind=durable hyphae=2 replicas=2"))
     for _, spec in ipairs { "", "kind=durable", "hyphae=2", "ttl=1h", "level=disk", "min_in_sync=3" } do
       assert.same({ "ok", "ok" }, race(function(each) return each.mycel:septum("carts", spec) end), spec)
@@ -49,7 +49,7 @@ describe("opening a septum or stream", function()
     assert.equal("EINVAL", select(3, node.mycel:septum("carts", "tll=1h")))
   end)
 
-  it("checks only the given options against an existing stream", function()
+  it("compares only explicit options, not defaults, with those of an existing stream", function()
     assert(node.cytoplasm:stream("wide", { partitions = 4 }))
     assert(nodes[2].cytoplasm:stream("wide", {}))
     assert(node.cytoplasm:stream("wide", { kind = "durable", retain = "1h", subjects = { "wide.a,b", 'wide."c' } }))
@@ -69,7 +69,7 @@ describe("opening a septum or stream", function()
     assert.same({ "sales was opened with different subjects: 'sale.>' replaces 'sale.> refund.>'" }, texts)
   end)
 
-  it("with pulse septum create does not check the default kind against an existing septum", function()
+  it("with `pulse septum create` accepts an existing septum of any kind if no kind is given", function()
     local run <const> = command.find("septum create").run
     local function create(flags) return run({ node = node }, { name = "pages" }, flags) end
     assert(create { kind = "cache", hyphae = 2 })
@@ -78,7 +78,7 @@ describe("opening a septum or stream", function()
     assert.equal("EEXISTS", select(3, create { kind = "durable" }))
   end)
 
-  it("checks only the given options when two nodes create the same septum concurrently", function()
+  it("compares only explicit options, not defaults, when two nodes create the same septum concurrently", function()
     for round = 1, 5 do
       local name <const>, specs <const> = "both" .. round, { "kind=durable hyphae=2", "ttl=1h" }
       local outcomes <const> = race(function(each, i) return each.mycel:septum(name, specs[i]) end)
@@ -87,7 +87,7 @@ describe("opening a septum or stream", function()
     end
   end)
 
-  it("accepts shards as a synonym of the hyphae option, and reports both names", function()
+  it("accepts `shards` as a synonym of the option `hyphae`, and reports the value under both names", function()
     assert(node.mycel:septum("three", { shards = 3 }))
     assert(node.cytoplasm:stream("two", { shards = 2 }))
     assert(command.find("septum create").run({ node = node }, { name = "five" }, { shards = 5 }))
@@ -107,7 +107,7 @@ describe("opening a septum or stream", function()
     end
   end)
 
-  it("leaves nothing behind when a creation is rejected", function()
+  it("leaves no partly created septum or stream if the creation is rejected", function()
     assert(node.cytoplasm:stream("taken", { subjects = "taken.>" }))
     assert(node.mycel:septum("bucket", { hyphae = 1 }))
     for i, case in ipairs {
@@ -127,7 +127,7 @@ describe("opening a septum or stream", function()
     end
   end)
 
-  it("leaves nothing behind if a topics policy's streams are rejected, or a sharding policy fails", function()
+  it("creates nothing if a topics policy requests overlapping subjects, or a sharding policy fails", function()
     assert(node.cytoplasm:stream("first", { subjects = "shop.>" }))
     assert.is_nil((node.nodosum:apply_policy("topics", "overlapping", [[return {
       kind = "topics", doc = "Claims the subjects of another stream.",
@@ -148,7 +148,7 @@ describe("opening a septum or stream", function()
     assert(node.nodosum:rollback_policy "sharding")
   end)
 
-  it("creates only one stream when two nodes claim the same subjects concurrently", function()
+  it("creates only one stream when two nodes concurrently create streams for the same subjects", function()
     for round = 1, 5 do
       local function name(i) return ("claim%d-%d"):format(round, i) end
       local outcomes <const> = race(function(each, i)

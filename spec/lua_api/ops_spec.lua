@@ -26,7 +26,7 @@ describe("atomic operations on a key", function()
     assert.equal(70001, (septum:get("lua")))
   end)
 
-  it("fail to increment a non-numeric value, a counter that would overflow, or a required missing key", function()
+  it("fail to increment a non-numeric value, a counter at its maximum, or a missing key with if_present", function()
     assert(septum:put("text", "x"))
     local sum, message, code = septum:incr("text")
     assert.is_nil(sum)
@@ -165,7 +165,7 @@ describe("a watch", function()
     end
   end)
 
-  it("resumes from a token with the changes that were made while it was closed", function()
+  it("that is reopened with a resume token receives the changes that were made while it was closed", function()
     local seen = {}
     local watch = assert(septum:watch("t:", function() end))
     assert(septum:put("t:1", 1))
@@ -194,7 +194,7 @@ describe("a watch", function()
   end)
 
   -- The token must not cover changes that have arrived but that the handler has not seen yet.
-  it("returns a token for the last delivered change while more changes arrive", function()
+  it("returns a resume token that continues right after the last delivered change, even during writes", function()
     local seen = 0
     local watch <close> = assert(septum:watch("{s}:", function() seen = seen + 1 end))
     local writer = task.spawn(function()

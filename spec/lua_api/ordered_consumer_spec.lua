@@ -8,7 +8,7 @@ describe("a consumer group that is ordered by key", function()
     consumer = function(consumer) consumer:close() end,
     node = function(_, node) assert(node:close()) end,
   } do
-    it("reassigns a key only after the handler of a closed " .. what .. " has ended", function()
+    it("delivers a key's next message only after the running handler of a closed " .. what .. " ends", function()
       local folder <const> = helper.new_folder()
       local _ <close> = setmetatable({}, { __close = function() helper.remove(folder) end })
       local a <close> = helper.open_node(folder, { name = "a", data = folder .. "/a", lease = "5s" })

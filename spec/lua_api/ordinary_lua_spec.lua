@@ -74,7 +74,7 @@ describe("the Lua API", function()
     assert.matches("^fail: .*out of coffee", select(2, node.hypha:call "fail"))
   end)
 
-  it("resigns and campaigns again if on_gained raises an error, and doctor reports the error", function()
+  it("makes a leader resign and run again if its on_gained callback fails, and pulse doctor reports it", function()
     local on_error <const>, runs = task.on_error, ""
     local _ <close> = setmetatable({}, { __close = function() rawset(task, "on_error", on_error) end })
     rawset(task, "on_error", function() end)

@@ -106,7 +106,7 @@ describe("policies of a cluster", function()
     end)
   end
 
-  it("are not reapplied from a node's configuration after they were rolled back", function()
+  it("that were rolled back are not applied again from a node's configuration file", function()
     assert(node.nodosum:apply_policy("persistence", "good", GOOD, { reason = "set by the configuration 0" }))
     local path = helper.write(folder .. "/declared.lua", failing "error 'again'")
     declare.carry_out(node, { policies = { persistence = path } })

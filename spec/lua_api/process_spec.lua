@@ -28,7 +28,7 @@ return {
 ]]
 
 -- A processor must run atomically on its key, its changes must be stored, and it must not be able to hang the node.
-describe("entry processors", function()
+describe("entry processors (server-side Lua functions that update a key)", function()
   local folder, node, septum
 
   setup(function()
@@ -43,7 +43,7 @@ describe("entry processors", function()
     helper.remove(folder)
   end)
 
-  it("modify a value atomically on its primary, so concurrent calls lose no update", function()
+  it("modify a value atomically on the primary replica, so concurrent calls lose no update", function()
     local workers = {}
     for i = 1, 10 do
       workers[i] = task.spawn(function()
@@ -65,7 +65,7 @@ describe("entry processors", function()
     assert.is_nil(septum:get("u:8"))
   end)
 
-  it("write a value whose integer becomes a float, and keep the bytes of an unchanged value", function()
+  it("treat a change from 1 to 1.0 as a write, and do not re-encode an unchanged value", function()
     local unsorted <const> = "\xC1M\x82\xA1b\x01\xA1a\x02"
     assert(septum:put_bytes("u:10", unsorted))
     septum:process("u:10", "set", { key = "b", value = 1 })

@@ -89,7 +89,7 @@ describe("the options of a septum", function()
     assert.equal("ENOTFOUND", select(3, node.cytoplasm:stream("brief")))
   end)
 
-  it("can be passed before a new cluster is ready, because the call waits for readiness", function()
+  it("can be passed to a new cluster that is not ready yet, and the septum is still created", function()
     local fresh <close> = assert(require("mycorrizal").open { name = "fresh", data = folder .. "/fresh.myco" })
     assert(fresh.mycel:septum("early", { read = "near" }))
   end)
@@ -200,7 +200,7 @@ describe("the limits of a septum", function()
     assert.equal("ENOSPC", code)
   end)
 
-  it("are enforced with the eviction policy's algorithm if the septum specifies none", function()
+  it("are enforced with the cluster's eviction policy if the septum has no eviction option", function()
     local cache = assert(node.mycel:septum("open", { entries = 4, hyphae = 1 }))
     assert(node.nodosum:apply_policy("eviction", "never", [[
       return {

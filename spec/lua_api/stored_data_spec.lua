@@ -44,7 +44,7 @@ describe("stored data", function()
     end)
   end
 
-  it("does not expire as idle while collection reads, processors or transactions access it", function()
+  it("does not reach its idle timeout while collection reads, entry processors or transactions use it", function()
     local used = assert(node.mycel:septum("used", { kind = "durable", hyphae = 1, idle = "4s", types = "yes" }))
     assert(used:hash("hash"):put("user", "ann"))
     assert(used:list("list"):push("x"))
@@ -70,7 +70,7 @@ describe("stored data", function()
     assert.equal(6, used:count())
   end)
 
-  it("keeps its bytes and version if a processor returns it unchanged", function()
+  it("keeps its bytes and version if an entry processor returns it unchanged", function()
     for _, bytes in ipairs(FOREIGN) do
       local version = assert(septum:put_bytes("k", bytes))
       assert(septum:process("k", "look"))
@@ -79,7 +79,7 @@ describe("stored data", function()
     end
   end)
 
-  it("stays a raw string if a processor extends it, and is written if a processor edits a table in place", function()
+  it("reflects an entry processor's append to a raw string, and its in-place edit of a table", function()
     assert(septum:put_bytes("k", "\xC1zz"))
     septum:process("k", "extend")
     assert.equal("\xC1zz!", (septum:get_bytes("k")))
@@ -122,7 +122,7 @@ describe("stored data", function()
     end
   end)
 
-  it("stays with its write-behind writer, and a same-named writer with another prefix is rejected", function()
+  it("cannot get a second write-behind handler with the same name but another key prefix", function()
     local function open(prefix) return septum:write_behind("db", function() end, { prefix = prefix }) end
     local first = assert(open("order:"))
     local second, message, code = open("user:")
@@ -132,7 +132,7 @@ describe("stored data", function()
     assert(open("user:")):close()
   end)
 
-  it("causes a log message if a same-named write-behind writer with a narrower prefix would skip it", function()
+  it("causes a log message if a write-behind handler is registered again with a narrower key prefix", function()
     local seen = false
     local _ <close> = assert(septum:write_behind("all", function() seen = true end, { every = "10ms" }))
     assert(septum:put("k", 1))
@@ -141,7 +141,7 @@ describe("stored data", function()
     wait_for_log("no longer receives all changes.*name=all")
   end)
 
-  it("in a running write-behind batch is written before writer:close() returns", function()
+  it("that a write-behind handler is writing is complete before writer:close() returns", function()
     local state
     local writer = assert(septum:write_behind("slow", function()
       state = "writing"
@@ -154,7 +154,7 @@ describe("stored data", function()
     assert.equal("written", state)
   end)
 
-  it("of a dead job is mentioned in the log when a push with the same unique ID replaces the job", function()
+  it("of a permanently failed job is replaced by a push with the same unique ID, and this is logged", function()
     local worker = assert(node.jobs:work("pay", nil, function(job) job:fail("card declined", false) end))
     assert(node.jobs:push("pay", "first", { unique = "o1" }))
     helper.wait_until("a dead job", 10, function() return #node.jobs:list("pay", "dead") == 1 end)

@@ -28,7 +28,7 @@ describe("a stream", function()
     helper.wait_until("the messages " .. expected, 60, function() return contents(stream) == expected end)
   end
 
-  it("expires messages by their own TTL, also after a restart, and frees the TTL records of deleted ones", function()
+  it("applies per-message TTLs across a restart, and frees the TTL metadata of deleted messages", function()
     local stream = assert(node.cytoplasm:stream("ttl", { first_offset = 100 }))
     assert.equal(100, (stream:publish("stays", 1)))
     assert(stream:publish("late", 1, { ttl = "1h" }))
@@ -42,7 +42,7 @@ describe("a stream", function()
     helper.wait_until("the deadlines are deleted", 60, function() return stream:info()[1].bytes <= bytes end)
   end)
 
-  it("appends an expiry marker when the last message of a subject expires", function()
+  it("appends a marker message (a tombstone) when the last message of a subject expires", function()
     local stream <const> = assert(node.cytoplasm:stream("marked", { marker_ttl = "1h" }))
     assert(stream:publish("a", 1))
     assert(stream:publish("a", 2, { ttl = "10ms" }))
@@ -50,7 +50,7 @@ describe("a stream", function()
     wait_for(stream, "a b!")
   end)
 
-  it("expires all messages except those with ttl = never, and adds no marker when a marker expires", function()
+  it("expires all messages except those with ttl = never, and adds no tombstone for an expired tombstone", function()
     local stream <const> = assert(node.cytoplasm:stream("aged", { retain = "50ms", marker_ttl = "50ms" }))
     assert(stream:publish("permanent", 1, { ttl = "never" }))
     for batch = 1, 3 do

@@ -48,7 +48,7 @@ describe("a stream", function()
     assert.equal(5002, stream:info()[1].messages)
   end)
 
-  it("gives the same results by its subject index as by the fallback scan used in a rolling upgrade", function()
+  it("returns the same query results with its subject index as with a scan of all messages", function()
     local unindexed <const>, stream <const> = require "nats.unindexed", assert(node.cytoplasm:stream("scanned", {}))
     fill(stream, 3, function(n) return "n." .. n % 1400 end)
     stream:delete_message(2807)
@@ -72,7 +72,7 @@ describe("a stream", function()
     assert.equal(1, stream:count())
   end)
 
-  it("evicts no other subject's message when a batch repeatedly replaces one subject's message", function()
+  it("with per_subject = 1 evicts no other subject's message when one subject is written repeatedly", function()
     local stream <const> = assert(node.cytoplasm:stream("full", { per_subject = 1, messages = 3 }))
     for _, subject in ipairs { "a", "b", "c" } do assert(stream:publish(subject, 0)) end
     fill(stream, 3, function() return "c" end)
@@ -89,7 +89,8 @@ describe("a stream", function()
     assert.equal(1001, (stream:publish("rare", 1, { if_subject_last = 1 })))
   end)
 
-  it("with keep = queue delivers far past an unacknowledged message, and deduplicates a finished one", function()
+  it("with keep = queue is not blocked by an old unacknowledged message, "
+    .. "and deduplicates an acknowledged one", function()
     local stream <const> = assert(node.cytoplasm:stream("jobs", { keep = "queue" }))
     local worker <close> = assert(stream:consume("mail", { filter = "mail", ack = "1h" }))
     stream:publish("mail", "open")

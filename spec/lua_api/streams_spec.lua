@@ -28,7 +28,7 @@ describe("a stream", function()
     assert.equal(0, #assert(stream:read { from = "end" }))
   end)
 
-  it("with the largest possible retention does not expire messages through an overflow", function()
+  it("with the largest possible retention time retains its messages, without an integer overflow", function()
     local long = assert(cytoplasm:stream("long", { retain = "18446744073709551615ms", partitions = 1 }))
     local brief = assert(cytoplasm:stream("brief", { retain = "1ms", partitions = 1 }))
     for i = 1, 2 do assert(long:publish("a", i)) end
@@ -209,7 +209,7 @@ describe("a stream", function()
     assert.equal(("é"):rep(63), assert(letters:read { wait = "10s" })[1].headers["Dead-Reason"])
   end)
 
-  it("runs one handler at a time with parallel = 0", function()
+  it("still delivers a message to a consumer that sets parallel = 0", function()
     local stream, handled = assert(cytoplasm:stream("serial", {})), nil
     assert(stream:publish("serial.1", 1))
     local _ <close> = assert(stream:consume("work", { parallel = 0 }, function() handled = true end))
@@ -294,7 +294,7 @@ describe("a stream", function()
     assert.equal("EEXISTS", (select(3, cytoplasm:stream("greedy", { subjects = ">" }))))
   end)
 
-  it("routes a subject to the stream that currently claims it as streams are added, changed and deleted", function()
+  it("receives the subjects that are currently configured for it, as streams are added, changed and deleted", function()
     local function stores(subject) return math.type(assert(cytoplasm:publish(subject, "x"))) ~= nil end
     assert(cytoplasm:stream("older", {}))
     for _, name in ipairs { "newer", "newest", "older" } do
@@ -380,7 +380,8 @@ describe("a stream", function()
     assert.equal(13, (stream:publish("s", 13)))
   end)
 
-  it("rejects an unknown stream, a septum's name, key-value writes, and invalid subjects or groups", function()
+  it("cannot be opened by an unknown name or a septum's name, "
+    .. "and rejects put() and invalid subjects or groups", function()
     assert(node.mycel:septum("plain", { kind = "durable" }))
     assert.equal("EEXISTS", (select(3, cytoplasm:stream("plain"))))
     assert.equal("ENOTFOUND", (select(3, cytoplasm:stream("absent"))))

@@ -25,7 +25,7 @@ local function pick(nodes, name)
   return picked, others
 end
 
-describe("testing.advance()", function()
+describe("testing.advance(), which moves a test cluster's clock forward,", function()
   it("runs each hourly retry of a job at its due time when it skips a whole day", function()
     local node, times = testing.node(), {}
     assert(node.jobs:work("mail", {}, function()
@@ -128,7 +128,7 @@ describe("testing.advance()", function()
     assert.equal(1, #assert(assert(node.cytoplasm:stream "failed"):read {}))
   end)
 
-  it("waits for a consumer that polls its partitions in turn", function()
+  it("has a variant, testing.settle(), that waits for a consumer with in_flight = 1 to read every partition", function()
     local nodes, count = testing.cluster(2), 0
     local stream = assert(nodes[1].cytoplasm:stream("events", { partitions = 4 }))
     assert(stream:consume("narrow", { in_flight = 1 }, function() count = count + 1 end))
@@ -232,7 +232,7 @@ describe("a test cluster with injected faults", function()
     assert.near(os.time() + HOUR, nodes[1]:now(), 60)
   end)
 
-  it("isolates a node after testing.cut(), until testing.heal() restores its links", function()
+  it("isolates a node after testing.cut(), until testing.heal() ends the network partition", function()
     local nodes = testing.cluster(3)
     local carts = durable(nodes[1], "carts", { replicas = 2 })
     testing.cut(nodes[1], nodes[2])

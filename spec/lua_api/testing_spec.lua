@@ -18,37 +18,37 @@ local node
 setup(function() node = testing.node() end)
 local function wrong() assert.equal("right", "wrong") end
 
-it("subscription", function()
+it("an assertion fails in a subscription handler", function()
   assert(node.cytoplasm:subscribe("a", wrong))
   assert(node.cytoplasm:publish("a", 1))
   task.sleep "1h"
 end)
-it("watch", function()
+it("an assertion fails in a watch handler", function()
   local septum = assert(node.mycel:septum("watched", { kind = "cache" }))
   assert(septum:watch("", wrong))
   assert(septum:put("k", 1))
   task.sleep "1h"
 end)
-it("task", function()
+it("an assertion fails in a background task", function()
   task.start(wrong)
   task.sleep "1h"
 end)
-it("child task", function() task.spawn(wrong) end)
-it("transform", function()
+it("an assertion fails in a child task", function() task.spawn(wrong) end)
+it("an assertion fails in a workflow step", function()
   testing.workflow(node, { { "generate", count = 1 }, function() assert(false, "bad record") end, { "stdout" } })
 end)
-it("worker", function()
+it("an assertion fails in a job handler", function()
   assert(node.jobs:work("queue", wrong))
   assert(node.jobs:push("queue", 1))
   task.sleep "1h"
 end)
-it("expected", function()
+it("an expected error occurs", function()
   testing.expect_error "on purpose"
   local function fail() error "on purpose" end
   local counts = testing.workflow(node, { { "generate", count = 2 }, fail, { "stdout" } })
   assert.same({ read = 2, written = 0, failed = 2 }, counts)
 end)
-it("expected later", function()
+it("an expected error occurs after the test body", function()
   local sleep = task.sleep
   finally(function() task.sleep = sleep end)
   testing.expect_error "after the test"
@@ -58,23 +58,25 @@ it("expected later", function()
   end)
   task.sleep = function() error "the helper polls" end
 end)
-it("earlier subscriptions are closed", function()
+it("an earlier test has left a subscription open", function()
   assert.is_nil((node.cytoplasm:request("a", 1)))
 end)
-it("invalid workflow", function() testing.workflow(node, { { "generat" }, { "stdout" } }) end)
-it("never true", function() testing.eventually(function() return nil, "the reason" end, "30ms") end)
-it("cancels itself", function()
+it("a workflow is invalid", function() testing.workflow(node, { { "generat" }, { "stdout" } }) end)
+it("an awaited condition never becomes true", function()
+  testing.eventually(function() return nil, "the reason" end, "30ms")
+end)
+it("the test cancels itself", function()
   task.current():cancel()
   task.yield()
 end)
-it("skipped", function() pending "later" end)
-describe("slow", function()
+it("the test is skipped", function() pending "later" end)
+describe("a slow test", function()
   testing.timeout "20ms"
-  it("test", function() task.sleep "1h" end)
+  it("exceeds its timeout", function() task.sleep "1h" end)
 end)
-describe("missing", function()
+describe("an expected error", function()
   testing.timeout "20ms"
-  it("error", function() testing.expect_error "never raised" end)
+  it("never occurs", function() testing.expect_error "never raised" end)
 end)
 ]]
 
@@ -85,26 +87,26 @@ after_each(function()
   task.sleep "1ms"
   if own then checks = exists(own) and checks + 1 end
 end)
-describe("block", function()
+describe("a describe block", function()
   lazy_setup(function() shared, checks = testing.directory(), 0 end)
-  describe("inner", function()
+  describe("has a nested test", function()
     before_each(function() own = testing.directory() end)
-    it("finally waits", function()
+    it("whose finally() sleeps", function()
       finally(function()
         task.sleep "1ms"
         checks = checks + 1
       end)
     end)
   end)
-  it("outlives its tests", function()
+  it("shares a directory among its tests", function()
     assert.same({ 2, false, true }, { checks, exists(own), exists(shared) })
     own = nil
   end)
 end)
-it("block is closed", function() assert.is_false(exists(shared)) end)
-it("second file has a node", function() assert.is_true(testing.node():is_ready()) end)
+it("an earlier block has created a directory", function() assert.is_false(exists(shared)) end)
+it("a second spec file opens a node", function() assert.is_true(testing.node():is_ready()) end)
 local _, outside = pcall(testing.node)
-it("outside a test", function() error(outside) end)
+it("a node is opened outside a test", function() error(outside) end)
 ]]
 
 FILES.scripts = [[
@@ -114,13 +116,13 @@ local function load(body)
   return testing.node { config = ("return { modules = { %q } }"):format(path) }
 end
 local HANDLER = 'node.cytoplasm:subscribe("a", function() error "in the handler" end)'
-it("script cannot start", function() load 'error "in start"' end)
-it("script's handler", function() load(HANDLER).cytoplasm:request("a", 1) end)
-it("script's expected error", function()
+it("a node's script cannot start", function() load 'error "in start"' end)
+it("a script's handler raises an error", function() load(HANDLER).cytoplasm:request("a", 1) end)
+it("a script raises an expected error", function()
   testing.expect_error "in the handler"
   assert(load(HANDLER).cytoplasm:publish("a", 1))
 end)
-it("script's task", function()
+it("a script's task raises an error", function()
   load 'local task = require "mycorrizal.task" task.spawn(function() task.sleep "50ms" error "in a task" end)'
   task.sleep "1h"
 end)
@@ -153,23 +155,32 @@ for name, interpreter in pairs { ["mycorrizal lua"] = BUILD .. "/bin/mycorrizal 
 
     local WRONG <const> = "^failures: .*handlers_spec.lua:6: Expected objects to be equal"
     for test, pattern in pairs {
-      subscription = WRONG, watch = WRONG, task = WRONG, ["child task"] = WRONG, worker = WRONG,
-      transform = "^failures: .*a record failed.*bad record",
-      expected = "^successes", ["earlier subscriptions are closed"] = "^successes", skipped = "^pendings",
-      ["invalid workflow"] = "^errors: .*cannot run the workflow.*generat",
-      ["never true"] = "^errors: .*handlers_spec.lua.*within 0.03 s.*the reason",
-      ["cancels itself"] = "^failures: .*was cancelled",
-      ["expected later"] = "^successes",
-      ["slow test"] = "^failures: .*did not finish within 0.02 s",
-      ["missing error"] = "^failures: .*never raised",
-      ["block inner finally waits"] = "^successes", ["block outlives its tests"] = "^successes",
-      ["block is closed"] = "^successes", ["second file has a node"] = "^successes",
-      ["script cannot start"] = "^failures: .*module app on the node test: .*in start",
-      ["script's handler"] = "^failures: .*in the handler", ["script's task"] = "^failures: .*in a task",
-      ["script's expected error"] = "^successes",
-      ["outside a test"] = "cannot call testing.node%(%) here",
+      ["an assertion fails in a subscription handler"] = WRONG,
+      ["an assertion fails in a watch handler"] = WRONG,
+      ["an assertion fails in a background task"] = WRONG,
+      ["an assertion fails in a child task"] = WRONG,
+      ["an assertion fails in a job handler"] = WRONG,
+      ["an assertion fails in a workflow step"] = "^failures: .*a record failed.*bad record",
+      ["an expected error occurs"] = "^successes",
+      ["an earlier test has left a subscription open"] = "^successes",
+      ["the test is skipped"] = "^pendings",
+      ["a workflow is invalid"] = "^errors: .*cannot run the workflow.*generat",
+      ["an awaited condition never becomes true"] = "^errors: .*handlers_spec.lua.*within 0.03 s.*the reason",
+      ["the test cancels itself"] = "^failures: .*was cancelled",
+      ["an expected error occurs after the test body"] = "^successes",
+      ["a slow test exceeds its timeout"] = "^failures: .*did not finish within 0.02 s",
+      ["an expected error never occurs"] = "^failures: .*never raised",
+      ["a describe block has a nested test whose finally() sleeps"] = "^successes",
+      ["a describe block shares a directory among its tests"] = "^successes",
+      ["an earlier block has created a directory"] = "^successes",
+      ["a second spec file opens a node"] = "^successes",
+      ["a node's script cannot start"] = "^failures: .*module app on the node test: .*in start",
+      ["a script's handler raises an error"] = "^failures: .*in the handler",
+      ["a script's task raises an error"] = "^failures: .*in a task",
+      ["a script raises an expected error"] = "^successes",
+      ["a node is opened outside a test"] = "cannot call testing.node%(%) here",
     } do
-      it("judges the sample test: " .. test, function() assert.matches(pattern, outcomes[test]) end)
+      it("reports the right outcome if " .. test, function() assert.matches(pattern, outcomes[test]) end)
     end
 
     it("exits with status 1 because sample tests fail, and leaves no temporary files", function()

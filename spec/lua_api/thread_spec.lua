@@ -63,7 +63,7 @@ describe("a node with its own thread", function()
     candidacy:resign()
   end)
 
-  it("keeps its leaderships while the program blocks for longer than the lease", function()
+  it("stays the leader of an election while the host program blocks for longer than the lease", function()
     local node <close> = open { lease = "3s" }
     local heard = {}
     assert(node.nodosum:campaign("worker", {
@@ -135,7 +135,7 @@ describe("a node with its own thread", function()
     end)
   end
 
-  it("rejects expose, loader, write_behind and similar calls, which would make it wait for the program", function()
+  it("rejects expose, loader, write_behind and similar calls, whose callbacks could block the node", function()
     local node <close> = open()
     local septum = assert(node.mycel:septum("pages", { kind = "cache", hyphae = 2 }))
     for what, call in pairs {

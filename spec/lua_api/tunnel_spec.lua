@@ -61,7 +61,7 @@ describe("a node that pulse reaches through a tunnel via another node", function
     assert.equal('"b1 b1 b2 b2"', assert(here:request { op = "eval", code = code:format(cluster.nodes.b.id) }).text)
   end)
 
-  it("causes an ENORESPONDERS error if it is unreachable", function()
+  it("causes an ENORESPONDERS error if the target node is unreachable", function()
     local there, message, code = here:through("00000000deadbeef")
     assert.same({ "cannot reach the node: it is offline, or its admin server is disabled", "ENORESPONDERS" },
       { message, code })

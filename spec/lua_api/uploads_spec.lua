@@ -59,7 +59,7 @@ describe("a persistence policy with write and byte thresholds", function()
 end)
 
 describe("closing a node", function()
-  it("fails after shutdown_upload if the object store is unavailable, and uploads after a restart", function()
+  it("fails if the final upload to the object store times out, and succeeds once the store is back", function()
     local folder = helper.new_folder()
     finally(function() helper.remove(folder) end)
     local options = { store = "file:" .. folder .. "/store", shutdown_upload = "200ms", log_level = "off" }

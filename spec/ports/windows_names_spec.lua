@@ -27,7 +27,7 @@ describe("on the case-insensitive Windows file system, the workflow runner", fun
     return process
   end
 
-  it("resumes a workflow whose file is named in another case, but rejects a case-only rename", function()
+  it("resumes orders.lua when it is run as Orders.lua, but rejects renaming the workflow to Orders", function()
     local steps <const> = '{ "file", path = "in.jsonl" }, { "stdout" }, { "file", path = "out.jsonl", after = "file" }'
     write("in.jsonl", '{"id":1}\n')
     write("orders.lua", ("return { %s }"):format(steps))

@@ -39,7 +39,7 @@ describe("a connector written for version 0.2.0", function()
     assert.same({}, { file.peek(-1, 10, 0) })
   end)
 
-  it("gets the table schemas that survive the workflow's steps from table_schema.reaching()", function()
+  it("gets table schemas from table_schema.reaching() only if no earlier step changes the columns", function()
     local schemas <const> = { orders = { key = {}, columns = {} } }
     local function reaching(source, ...)
       local content <const> = { { "stdin" }, ... }

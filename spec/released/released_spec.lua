@@ -44,7 +44,7 @@ end
 for _, version in ipairs(versions()) do
   local folder <const> = FIXTURES .. "/" .. version
 
-  describe("compatibility with release " .. version, function()
+  describe("after an upgrade from release " .. version .. ", the current build", function()
     local cluster, expected, lacks
 
     before_each(function()

@@ -32,7 +32,7 @@ local function check_release(version, archive)
   end
 
   for _, name in ipairs { "changes", "ties" } do
-    it("delivers the remaining rows in the workflow " .. name, function()
+    it("resumes and delivers the rows added since, in the workflow " .. name, function()
       assert.matches('"written":2', continue(name))
       local rows <const> = "select id, batch, type, day, 1.0 * number from %s order by id"
       assert.equal(workflows.query(folder, "app.db", rows:format "events"),
@@ -40,7 +40,7 @@ local function check_release(version, archive)
     end)
   end
 
-  it("captures rows that REPLACE deletes, although that release installed the SQLite triggers", function()
+  it("replicates rows that INSERT OR REPLACE deletes, although that release installed the SQLite triggers", function()
     local own <const> = helper.new_folder()
     finally(function() helper.remove(own) end)
     assert.equal(0, helper.run_program { "tar", "--no-same-owner", "-xf", archive, "-C", own }.status)
@@ -62,7 +62,7 @@ local function check_release(version, archive)
     assert.equal("id,content\n1,aGVsbG//\n2,aGVsbG//\n", helper.read(folder .. "/files.csv"))
   end)
 
-  it("infers types for a new Parquet directory, unless its values fit the release's shared types", function()
+  it("keeps that release's Parquet column types for values that fit them, and otherwise infers new types", function()
     if parquet.why_not() then return pending(parquet.why_not()) end
     continue "lake"
     local second <const> = version == "615006f8" and "double [2.0]" or "int64 [2]"

@@ -42,7 +42,7 @@ describe("a permission", function()
 end)
 
 describe("the permission that a request requires", function()
-  it("is listed in a table, and an unlisted request is denied to everyone", function()
+  it("is looked up in a table, and a request that is not in the table is denied to everyone", function()
     assert.is_nil(rights.of({ op = "command", name = "explode" }))
     assert.is_nil(rights.of({ op = "explode" }))
     assert.is_nil(rights.of({ op = "inspect", topic = "everything" }))
@@ -62,7 +62,7 @@ describe("the permission that a request requires", function()
     assert.equal(#"workflows/" + 1000000, #needs[1][3])
   end)
 
-  it("is granted for a workflow command by a permission for that workflow or for all workflows", function()
+  it("to run a workflow command is satisfied by a grant for that workflow or for all workflows", function()
     local function needed(name, args)
       return table.unpack(rights.of({ op = "command", name = name, args = args })[1])
     end
@@ -82,7 +82,7 @@ describe("the permission that a request requires", function()
     assert.is_false(covers("mycel:write:failed/orders", needed("failed retry", {})))
   end)
 
-  it("is granted for failed records by a permission for their workflow on their node or on all nodes", function()
+  it("to retry a failed record is satisfied by a grant for its workflow, on its node or on all nodes", function()
     for text, expected in pairs {
       ["failed/orders@n1"] = { true, false, false }, ["failed/orders@*"] = { true, true, false },
       ["failed/orders"] = { true, true, true }, ["failed/order"] = { false, false, false },
@@ -107,7 +107,7 @@ describe("the permission that a request requires", function()
     end
   end)
 
-  it("is denied if a module declares no valid rule, and a module cannot override a built-in rule", function()
+  it("cannot be overridden by a module, and a module's request without a valid rule is denied", function()
     table.insert(manifests.all(), 1, {
       permissions = { empty = "", misspelt = "mycel-read", put = "mycel:read septum" },
       requests = { without = {}, misspelt = { permission = "read" }, eval = { permission = "mycel:read" } },

@@ -68,7 +68,7 @@ describe("the aggregate step on a live input", function()
     assert.is_true(is_due_within(10))
   end)
 
-  it("does not advance the watermark while a source is unreachable", function()
+  it("does not close a window when later records arrive while a source is unreachable", function()
     local _ <close> = fail "s3"
     write(NOW, NOW + 60)
     assert.is_false(is_due_within(1))
@@ -88,7 +88,7 @@ describe("the aggregate step on a live input", function()
     assert.is_false(is_due_within(1))
   end)
 
-  it("accepts future timestamps if the input's timestamps are not close to the current time", function()
+  it("accepts a jump into the future if the earlier records were not close to the current time", function()
     assert.same({}, write(NOW - 3600))
     assert.same({}, write(NOW + YEAR))
     assert.same({}, write(NOW + 2 * YEAR))

@@ -70,7 +70,7 @@ describe("aggregating a batch in C", function()
     end
   end)
 
-  it("leaves no record with ordinary values to the slower Lua code", function()
+  it("handles all records with ordinary values itself, without falling back to Lua", function()
     math.randomseed(1)
     local lines = {}
     for i = 1, 200 do lines[i] = line(i % 60, 0) end
@@ -183,7 +183,7 @@ describe("the aggregate step", function()
       assert.matches('ignored the value "NA"', logged[1])
     end)
 
-    it("prefers one number to several placeholders such as NA, but compares NA with other text", function()
+    it("fails the 'NA' values in a batch that has a number, but treats 'NA' as text among other strings", function()
       local groups = new(OPTIONS)
       assert.equal(2, #groups:add(batch('"NA"', '"NA"', "9"), 0))
       assert.same({ '{"a":9,"z":9}' }, close(groups, true))

@@ -58,8 +58,8 @@ local function find_problems(source)
   return problems
 end
 
-describe("the source check of completion callbacks", function()
-  it("reports a call without MYCO_COMPLETE() and a function without MYCO_STARTS()", function()
+describe("the lint check for asynchronous C functions", function()
+  it("reports a callback call without MYCO_COMPLETE(), and a function without MYCO_STARTS()", function()
     local source <const> = "\nvoid f(myco_result_cb done, void *data)\n{\n    g();\n    done(NULL, data);\n}\n"
     assert.same({ "needs MYCO_COMPLETE():     done(NULL, data);", "needs MYCO_STARTS(): f" }, find_problems(source))
   end)

@@ -19,7 +19,7 @@ describe("a daemon's authentication ticket", function()
 
   before_each(function() daemon = { name = "d1", ticket = "a", ends = { a = credentials.LIFETIME_MS } } end)
 
-  it("is valid until the renewed ticket is first used", function()
+  it("stays valid after a renewal until the daemon first uses the new ticket", function()
     assert.equal("good", show("a", 0, "b"))
     assert.equal("good", show("a", 0, "c")) -- The response with ticket b was lost.
     assert.equal("good", show("c", 0))
@@ -43,7 +43,7 @@ describe("a daemon's authentication ticket", function()
     assert.equal(50 * DAY, credentials.expires_ms(daemon))
   end)
 
-  it("is rejected as a copy after a cloned daemon has renewed it", function()
+  it("is rejected after a clone of the daemon has renewed it, and the error mentions the copy", function()
     assert.equal("good", show("a", 20, "b")) -- The daemon and its clone both have ticket a.
     assert.equal("good", show("b", 20))
     local code, message = show("a", 21, "c")

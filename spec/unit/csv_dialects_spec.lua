@@ -40,7 +40,7 @@ describe("a CSV file", function()
     end
   end)
 
-  it("cannot inject a JSON field through quotes that are detected as literal characters", function()
+  it("whose quotes are ordinary characters cannot use them to inject a field into the JSON output", function()
     local text <const> = 'id\tt\n1\t"Heroes" live\n2\t","id":"999\n'
     local found <const> = assert(form.detect("a.tsv", function(size, offset)
       return text:sub(offset + 1, offset + size)

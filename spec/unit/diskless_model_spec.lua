@@ -16,11 +16,11 @@ describe("the history checker for diskless mode", function()
       first_violation { increment = { at(0, "2") }, read = { at(5, "1") } })
   end)
 
-  it("finds an epoch that decreases", function()
+  it("reports a leader epoch that decreases", function()
     assert.equal("the epoch went back from 9 to 8", first_violation { epoch = { at(0, "9"), at(5, "8") } })
   end)
 
-  it("reports a lost write at durability level `object`, even after a crash", function()
+  it("reports a lost write that was acknowledged as stored in the object store, even after a crash", function()
     assert.equal("kept k is lost at level=object",
       first_violation { kept = { at(0, "k") }, crash = { at(5) }, loss = { at(9) } })
   end)
@@ -31,7 +31,7 @@ describe("the history checker for diskless mode", function()
     assert.equal("two appends returned 7", first_violation { offset = { at(0, "a@7"), at(5, "b@7") } })
   end)
 
-  it("reports a node that discards its data during an outage of only the object store", function()
+  it("reports a node that discards its data when only the object store is down", function()
     assert.matches("i1 discarded", first_violation { reset = { at(0, "i1") }, outage = { at(0) } })
   end)
 

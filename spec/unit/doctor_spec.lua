@@ -233,7 +233,7 @@ describe("pulse doctor", function()
     assert.equal(0, count_findings(nil, "file: waiting for a file that matches *.csv"))
   end)
 
-  it("advises removing a drained node only after the other replicas of its segments are verified", function()
+  it("advises removing a drained node only after the other nodes' copies of its files are verified", function()
     local function advises_removal(unverified_files)
       local facts = healthy()
       facts.nodes[3].member.draining = true
@@ -246,7 +246,7 @@ describe("pulse doctor", function()
     assert.is_true(advises_removal(false))
   end)
 
-  it("keeps the advice of a drain, and does not copy the remedy of a possible cause, which may discard data", function()
+  it("advises undoing a stuck node drain, and does not repeat another finding's advice to accept data loss", function()
     local facts = healthy()
     facts.nodes[3].member.draining = true
     facts.holdings = { { id = "id-c", name = "c", copies = 1, joining = 0, last_copies = 0 } }
@@ -258,7 +258,7 @@ describe("pulse doctor", function()
     assert.not_matches("accept%-loss", drain.advice)
   end)
 
-  it("advises starting a voter if a draining node keeps its vote, and names a disk error as the cause", function()
+  it("advises adding a Raft voter if a draining node is still a voter, and names a disk error as a cause", function()
     local facts = healthy()
     facts.nodes[3].member.draining, facts.nodes[3].member.role = true, "voter"
     assert.matches("start a node .* without the label voter=false", diagnosis.findings(facts)[1].advice)

@@ -113,7 +113,7 @@ describe("format detection", function()
     assert.equal("lines", detect("a.log", "one\ntwo\n", { declared = declared }).format)
   end)
 
-  it("rejects UTF-32, and text under the name of a Parquet file or workbook", function()
+  it("rejects UTF-32, and a text file that has a .parquet or .xlsx extension", function()
     for _, text in ipairs { "\xff\xfe\0\0a\0\0\0\n\0\0\0", "\0\0\xfe\xff\0\0\0a\0\0\0\n" } do
       assert.matches("UTF%-32 is not supported", refusal("a.csv", text))
     end

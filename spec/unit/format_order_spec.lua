@@ -128,7 +128,7 @@ describe("dates and numbers in CSV", function()
 
   local LATE <const> = "kg;note\n" .. ("7;" .. PADDING .. "\n"):rep(FILLER_ROWS) .. "1.250;a\n8;b\n"
 
-  it("stop the reader at an ambiguous number after the sample, until `decimal` is set", function()
+  it("stop the import if a number such as 1.250 first appears late in the file, until `decimal` is set", function()
     write("a.csv", LATE, 1e9)
     local reader <const> = new_reader():once()
     assert.equal(FILLER_ROWS, #reader.rows)
@@ -137,7 +137,7 @@ describe("dates and numbers in CSV", function()
     assert.same({ 1250, "8" }, { table.unpack(reader:once():field "kg", FILLER_ROWS + 1) })
   end)
 
-  it("stop the reader at a value after the sample that may be a date or a code, until `types` is set", function()
+  it("stop the import if a late value such as 05.02.23 may be a date or a code, until `types` is set", function()
     write("a.csv", "day;note\n" .. (";" .. PADDING .. "\n"):rep(FILLER_ROWS) .. "05.02.23;a\n", 1e9)
     local reader <const> = new_reader():once()
     assert.matches("05.02.23 is ambiguous, because it could be a date or a code", reader.failures[1].reason)
@@ -145,7 +145,7 @@ describe("dates and numbers in CSV", function()
     assert.equal("2023-02-05", reader:once().rows[FILLER_ROWS + 1].day)
   end)
 
-  it("fail only the ambiguous row if the piped input cannot be stopped", function()
+  it("fail only the ambiguous row if they come from a pipe that cannot be stopped", function()
     local rows <const>, message, reasons = read_piped(LATE, false)
     assert.same({ FILLER_ROWS + 1, 1 }, { #rows, #reasons, message })
   end)

@@ -31,10 +31,10 @@ local function assert_runs(path, names)
   assert.equal(" ", omitted)
 end
 
-describe("the CI gates (test groups for each changed directory)", function()
+describe("the test groups that CI selects for changed files", function()
   local files <const> = shell.lines "git ls-files"
 
-  it("cover every file, and name only paths that exist", function()
+  it("cover every file in the repository, and are configured only for paths that exist", function()
     for _, path in ipairs(files) do assert(ci_plan.gate_of(GATES, path), "no gate has " .. path) end
     local listing <const> = "\n" .. table.concat(files, "\n")
     for _, gate in ipairs(GATES) do
@@ -48,39 +48,39 @@ describe("the CI gates (test groups for each changed directory)", function()
     end
   end)
 
-  it("run the simulator, the sanitizers, and the cluster, consistency and backup tests for the core", function()
+  it("include the simulator, sanitizer, cluster, consistency and backup tests if the core changes", function()
     for _, path in ipairs { "runtime/core/client/client.c", "lua/mycorrizal/task.lua" } do
       assert_runs(path, "default simulator sanitizers cluster consistency-short backup")
     end
   end)
 
-  it("run a module's tests against the real external server if that module changes", function()
+  it("include a module's tests against the real external server if that module changes", function()
     assert_runs("modules/redis/engine/run.c", "redis")
     assert_runs("modules/nats/init.lua", "nats")
     assert_runs("modules/connectors/kafka/init.lua", "kafka")
     assert_runs("modules/connectors/mysql-changes/init.lua", "databases")
   end)
 
-  it("build the SDK if one of its scripts changes", function()
+  it("include the SDK build if one of the SDK's scripts changes", function()
     assert_runs("scripts/ports.d/sources", "sdk windows")
     assert_runs("scripts/sdk.d/sbom", "sdk")
     assert_runs("scripts/tools/cyclonedx", "sdk")
   end)
 
-  it("run no test of the core for a change to the manual", function()
+  it("include no test of the core if only the manual changes", function()
     assert.equal(" default manual ", (simulate { "docs/c.md", "runtime/README.md" }))
   end)
 
-  it("run only actionlint and the default tier for a change to a GitHub Actions workflow", function()
+  it("are only actionlint and the default tests if a GitHub Actions workflow changes", function()
     assert.equal(" default actions ", (simulate { ".github/workflows/gate.yml" }))
   end)
 
-  it("also run the group that contains a changed test", function()
+  it("include the group that contains a changed test", function()
     assert_runs("spec/control/leaks_spec.lua", "leaks")
     assert.matches(" core ", table.concat({ simulate { "runtime/test/route/test_route.c" } }, "", 1, 2))
   end)
 
-  it("run the core's groups first, and list the groups that do not fit into 65 minutes", function()
+  it("start with the core's groups, and those that do not fit into 65 minutes are listed as omitted", function()
     local changed <const> = { "modules/connectors/kafka/init.lua", "modules/nats/init.lua", "cmake/Sdk.cmake" }
     changed[#changed + 1] = "runtime/base/map.c"
     local core <const> = simulate { "runtime/base/map.c" }
@@ -132,7 +132,7 @@ describe("CI", function()
     for _, base in ipairs { "", ("0"):rep(40), ("1"):rep(40) } do assert.equal("a\nb\n", changed_since(base)) end
   end)
 
-  it("has a nightly job for the default tier and for each long group", function()
+  it("has a nightly job for the default tests and for each long-running test group", function()
     local names <const> = { "default" }
     for _, group in ipairs(GROUPS) do
       if not group.is_default then names[#names + 1] = group.name end

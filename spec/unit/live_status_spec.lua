@@ -36,7 +36,7 @@ describe("daemons whose live status is requested", function()
     helper.wait_until(name, 10, function() return watched:latest_report(name) ~= nil end)
   end
 
-  it("share a limited number of status streams, which are assigned in the requested order", function()
+  it("get a limited number of status streams, which go to the daemons that were requested first", function()
     watched:watch_daemons(names(1, MOST + 40))
     wait_for("d" .. MOST)
     assert.is_nil(watched:latest_report("d" .. MOST + 1))
@@ -48,7 +48,7 @@ describe("daemons whose live status is requested", function()
     end)
   end)
 
-  it("wake all waiting tasks when they send a status report", function()
+  it("wake all tasks that wait for status when one daemon sends a report", function()
     watched:watch_daemons { "d1" }
     wait_for "d1"
     local heard, woken = watched.report_count, 0

@@ -17,7 +17,7 @@ describe("loading a native module", function()
     helper.remove(folder)
   end)
 
-  it("fails with the name of a shared library that is not installed", function()
+  it("fails and names the shared library that is not installed", function()
     local function cc(...)
       assert.equal(0, helper.run_program({ "cc", "-shared", "-fPIC", ... }).status)
     end
@@ -29,7 +29,7 @@ describe("loading a native module", function()
     assert.same({ nil, "it needs libgone.so.0, which is not installed", "ENOTFOUND" }, { native.load("it") })
   end)
 
-  it("fails with the Debian package of a missing shared library, if the package is known", function()
+  it("fails and names the Debian package to install if a known shared library is missing", function()
     local load_module <const> = core.load_module
     finally(function() core.load_module = load_module end)
     core.load_module = function()
@@ -39,7 +39,7 @@ describe("loading a native module", function()
     assert.equal("postgres needs libpq.so.5, which is not installed: sudo apt install libpq5", message)
   end)
 
-  it("fails with the package and the build option if the module is not installed", function()
+  it("fails and names the package and the build option if the module is not installed", function()
     -- Use a new process, because the test process may have loaded the module already.
     local script <const> = helper.write(folder .. "/load.lua",
       'print((select(2, require("mycorrizal.modules.native").load("kafka"))))')
@@ -48,7 +48,7 @@ describe("loading a native module", function()
       helper.run_program({ helper.build .. "/bin/mycorrizal", "lua", script }).out)
   end)
 
-  it("fails with the file name and the search location if the module is unknown", function()
+  it("fails and names the file and the search location if the module is unknown", function()
     local _, message, code = native.load("postgres2")
     assert.equal("ENOTFOUND", code)
     assert.matches("cannot find postgres2.so next to the library", message, 1, true)

@@ -129,7 +129,7 @@ describe("the rendezvous placement policy", function()
 end)
 
 -- Catches an election policy that changes the leader unnecessarily, or fails to change it when it should.
-describe("election policies", function()
+describe("among the leader election policies,", function()
   local function candidate(id, more)
     local made = { id = id, name = "n" .. id, labels = {}, leads = 0, priority = 0, slow = false }
     for key, item in pairs(more or {}) do made[key] = item end
@@ -158,7 +158,7 @@ describe("election policies", function()
     end
   end)
 
-  it("`preferred` changes the leader for a higher priority or the label, but not for an equal node", function()
+  it("`preferred` replaces the leader only with a better node, such as one with a higher priority", function()
     assert.equal("a", elect("preferred", "b", candidate("a", { priority = 1 }), candidate("b", { leads = 1 })))
     assert.equal("a", elect("preferred", "b", candidate("a", { labels = { preferred = "true" } }), candidate("b")))
     assert.equal("b", elect("preferred", "b", candidate("a"), candidate("b", { leads = 9 })))
@@ -187,7 +187,7 @@ describe("placement of a septum with spread=zone", function()
 end)
 
 describe("a member that joins", function()
-  it("takes over only its share of shards with rendezvous, weighted, zone-aware and pinned", function()
+  it("takes over only its share of shards under the rendezvous, weighted, zone-aware and pinned policies", function()
     local world = { septum = "s", hyphae = 4096, copies = 1, current = {}, members = {} }
     for i = 1, 4 do world.members[i] = member("n" .. i) end
     for _, name in ipairs { "rendezvous", "weighted", "zone-aware", "pinned" } do

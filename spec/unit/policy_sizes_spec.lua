@@ -16,7 +16,7 @@ end
 
 describe("built-in placement policies", function()
   for _, name in ipairs { "rendezvous", "weighted", "zone-aware", "pinned", "range", "balanced" } do
-    it(name .. " places 4,096 shards on up to 4,096 nodes", function()
+    it("can place 4,096 shards on up to 4,096 nodes: " .. name, function()
       local policy = builtin("placement", name)
       for _, size in ipairs { { 10, 4096, 2 }, { 4096, 4096, 8, 3 }, { 4096, 64, 2 }, { 32, 256, 8, 3 } } do
         local world = placement_world(table.unpack(size))
@@ -41,7 +41,7 @@ describe("built-in placement policies", function()
     end
   end)
 
-  it("range places replicas on consecutive members of the ring that are in different zones", function()
+  it("include `range`, which places replicas on consecutive nodes of the ring in different zones", function()
     local ring = assert(kit.from("ring", [[return { kind = "placement", place = function(world)
       local map, members = {}, world.members
       for h = 1, world.hyphae do
@@ -60,7 +60,7 @@ describe("built-in placement policies", function()
     end
   end)
 
-  it("rendezvous spreads 4,096 shards evenly, and moves only a new node's share to it", function()
+  it("include `rendezvous`, which spreads 4,096 shards evenly and moves only a new node's share", function()
     local policy = builtin("placement", "rendezvous")
     for _, zones in ipairs { false, 4 } do
       local world = placement_world(40, 4096, 2, zones or nil)

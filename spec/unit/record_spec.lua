@@ -269,7 +269,7 @@ describe("a record in a workflow's Lua function", function()
     assert.equal('{"mask":"a","is":"a"}\n', (through('{"mask":"a"}', function(r) r.is = r.mask end)))
   end)
 
-  it("behaves the same after a function has read the same fields of many earlier records", function()
+  it("is read and modified correctly after the function has accessed the same fields in many records", function()
     local engine, lines, expect = record.engine(), {}, {}
     for i = 1, 500 do
       lines[i] = ('{"id":%d,"a":"x%d","b":%d.10,"c":true,"d":null,"e":[1],"gone":1}\n'):format(i, i, i)

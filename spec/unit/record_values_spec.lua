@@ -54,7 +54,7 @@ describe("a Lua function in a workflow", function()
     assert.matches("invalid value %(nil%) at index 2", run('{"l":[1,null]}', function(r) r.s = table.concat(r.l) end))
   end)
 
-  it("sorts a list with a null at a huge position without visiting every position", function()
+  it("sorts a sparse list quickly, even if a null is at index 2,000,000,000", function()
     assert.equal('{"l":[1,3]}', (run('{"l":[3,null,1]}', function(r)
       table.move(r.l, 2, 2, 2000000000)
       for _ = 1, 1000 do table.sort(r.l) end
@@ -111,7 +111,7 @@ describe("a record that an external program returns", function()
     return result(batch)
   end
 
-  it("regains the digits and key order that a JSON library lost, but retains real changes", function()
+  it("gets back the digits and key order that the program's JSON library lost, but keeps real changes", function()
     assert.equal('{"a":9007199254740993,"b":1.10,"m":{"a":[-0.0,2],"z":1.0}}',
       (reply('{"a":9007199254740993,"b":1.10,"m":{"z":1.0,"a":[-0.0,1]}}',
         '{"a":9007199254740992,"b":1.1,"m":{"a":[0,2],"z":1}}')))
@@ -119,13 +119,13 @@ describe("a record that an external program returns", function()
     assert.equal(changed, (reply('{"a":1234567890123456789,"b":1.5,"c":5}', changed)))
   end)
 
-  it("still marks a column as unchanged if the CDC record omitted it", function()
+  it("keeps the CDC marker for a column that was omitted because it was unchanged", function()
     assert.same({ '{"id":2}', '{"body":"unchanged"}' }, { reply('{"id":1}', '{"id":2}', '{"body":"unchanged"}') })
   end)
 end)
 
 describe("a conversion to text", function()
-  it("does not turn a string into CSV's null, or bytes into invalid UTF-8", function()
+  it("quotes the string \\N so that CSV does not read it as null, and never turns bytes into invalid UTF-8", function()
     assert.equal('s\n"\\N"\n', (parse [[{"s":"\\N"}]]:write "csv":gsub("\r", "")))
     assert.same({ '{"b":"/yAxLjIuMy4w"}', '{"b":"bytes"}' }, -- "\xff 1.2.3.4" becomes "\xff 1.2.3.0".
       { run('{"b":"/yAxLjIuMy40"}', { "mask", fields = { "b" }, what = { "ip" } }, '{"b":"bytes"}') })

@@ -34,7 +34,7 @@ describe("Redis MOVE, when a database becomes unavailable,", function()
     assert.matches("^%-ERR MOVE has deleted its copy", move { FOUND, COPIED, UNAVAILABLE, DELETED })
   end)
 
-  it("reports that the key was copied, and does not assume from the wall clock that it expired", function()
+  it("reports that the key was copied if it fails after the copy, even if the key seems to have expired", function()
     assert.matches("^%-ERR MOVE copied the key", move { FOUND, COPIED })
   end)
 end)

@@ -61,7 +61,8 @@ describe("the rollout of a workflow version", function()
     assert.equal("done", look())
   end)
 
-  it("is rolled back if more records fail, and the next rollout starts from the last good version", function()
+  it("is rolled back if its record failure rate rises, "
+    .. "and the next rollout starts from the last good version", function()
     look()
     report("d1", 5, { records = 1000, failed = 120 })
     assert.equal("back", look())

@@ -14,7 +14,7 @@ describe("a log file", function()
   end)
   after_each(function() helper.remove(folder) end)
 
-  it("returns its last complete line", function()
+  it("is searched correctly for its last complete line, even if lines are very long or unterminated", function()
     assert.is_nil(lines.last(path))
     for content, last in pairs {
       [""] = false, torn = false, ["\n"] = "", ["a\n"] = "a", ["a\nb\ntorn"] = "b",

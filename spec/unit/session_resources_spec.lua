@@ -1,6 +1,6 @@
 local session_resources <const> = require "mycorrizal.util.session_resources"
 
-describe("the list of open resources", function()
+describe("the list of a session's open resources", function()
   it("is complete and ordered while the garbage collector closes unreferenced resources", function()
     local Collectable <const> = { __gc = session_resources.untrack }
     local owner <const>, kept <const> = session_resources.new_owner "test", {}

@@ -11,7 +11,7 @@ describe("the verdict of a soak test", function()
   local function lost() return { at_ms = 100000, what = "lost" } end
   local function dead() return { at_ms = 100000, what = "dead" } end
 
-  it("excuses no lost lease or dead node if no stall was recorded", function()
+  it("does not excuse a lost lease or a dead node if no stall of the machine was recorded", function()
     assert.is_nil(why(lost()))
     assert.is_nil(why(dead()))
   end)
@@ -35,7 +35,7 @@ describe("the verdict of a soak test", function()
     assert.is_nil(why(dead(), nil, { { at_ms = 111000, max_ms = 801 } }))
   end)
 
-  it("attributes a lost lease to a stall that was charged to the CPU quota of that same node", function()
+  it("attributes a lost lease to CPU throttling only if a stall used up that same node's CPU quota", function()
     local held = { who = "n1", percent = 5 }
     local function of(who, charged_ms, at_ms, what)
       local stall = { at_ms = at_ms or 99500, ms = 20, charged_ms = charged_ms, core = 0 }

@@ -20,7 +20,7 @@ describe("a Lua task", function()
     assert.same({ false, "not enough memory" }, { pcall(large.join, large) })
   end)
 
-  it("is resumed in a later loop iteration, even if the callback runs immediately", function()
+  it("resumes only after the awaited function has returned, even if the callback runs immediately", function()
     local order = {}
     task.await(function(callback)
       callback(true)
@@ -141,14 +141,14 @@ describe("a deadline", function()
     assert.same({}, helper.new_handles(before))
   end)
 
-  it("expires if it cancels a child of a function that has returned", function()
+  it("fails with ETIMEDOUT if the function has returned but its child task is still running", function()
     assert.same({ nil, "timed out", "ETIMEDOUT" }, { task.deadline("5ms", function()
       task.spawn(function() task.spawn(task.sleep, "1h") end)
       return true
     end) })
   end)
 
-  it("returns the results if it has cancelled no work", function()
+  it("returns the function's results if it expires when no work is left to cancel", function()
     assert.is_true(task.deadline("1h", function()
       local parent <const> = assert(task.current())
       local helper_task <const> = task.spawn(function()
@@ -237,7 +237,7 @@ describe("a task with a time limit (task.start_guarded)", function()
     end
   end)
 
-  it("leaves the scheduler working, at whichever instruction it is aborted", function()
+  it("does not break the task scheduler, no matter at which instruction it is aborted", function()
     local instructions = 0
     repeat
       instructions = instructions + 1

@@ -27,7 +27,7 @@ describe("the options of a Lua API call", function()
     }, said)
   end)
 
-  it("are only logged if they are unknown and do not resemble a valid option", function()
+  it("cause a warning but no error if they are unknown and do not resemble a valid option", function()
     local check = known("consume", { "since", "at", "reply" })
     for _, name in ipairs { "size", "ttl", "key", "it" } do check({ [name] = 1 }) end
     assert.equal(4, #said)

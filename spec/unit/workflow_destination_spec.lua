@@ -25,7 +25,7 @@ describe("a workflow's destination writer", function()
     assert.same({ "log" }, came)
   end)
 
-  it("passes the destination its own stored position as the start of the next batch", function()
+  it("starts the next batch at the source position that the destination last stored", function()
     local from
     local function write(_, _, at)
       from = at.from

@@ -26,14 +26,14 @@ describe("a workflow's definition", function()
     return found
   end
 
-  it("cannot evade the time limit for loading by using pcall or xpcall", function()
+  it("that loops forever is aborted while it loads, even if it catches errors with pcall or xpcall", function()
     for _, call in ipairs { "pcall(spin)", "xpcall(spin, spin)" } do
       local source <const> = "local function spin() while true do end end while true do " .. call .. " end"
       assert.matches("takes too long", (select(2, definitions.read(helper.write(folder .. "/orders.lua", source)))))
     end
   end)
 
-  it("is a pipeline in which adjacent destinations receive the same records", function()
+  it("connects its steps in order, and sends the same records to adjacent destinations", function()
     local plan = assert(read [[
       return {
         { "file", path = "in.jsonl" },
@@ -52,7 +52,7 @@ describe("a workflow's definition", function()
     assert.matches("orders.lua:4: [^\n]*line", table.concat(problems, "\n"))
   end)
 
-  it("can be restricted to named connections, also in exec and enrich steps", function()
+  it("can be restricted to the node's preconfigured connections, also in exec and enrich steps", function()
     local connections <const> = { geo = { "exec", command = { "./geo" } }, users = { "file", path = "users.csv" } }
     local plan = assert(read([[
       return {

@@ -17,7 +17,7 @@ describe("a running workflow", function()
     return obstacle and (obstacle.is_stalled and "stalled" or "retrying") or "fine"
   end
 
-  it("is stalled once a write has been failing for the time limit, until the write returns", function()
+  it("counts as stalled once a write has been failing for the time limit, and until the write ends", function()
     do
       local call <close> = run:begin_call("out", false, 0)
       call:record_failure("401", 10)
@@ -36,7 +36,7 @@ describe("a running workflow", function()
     assert.equal("fine", state(2 * LIMIT_MS))
   end)
 
-  it("clears a stall from before a restart if it is idle, unless the step was rejecting every record", function()
+  it("that is idle after a restart no longer counts as stalled, unless a step was rejecting every record", function()
     run:inherit_stall({ step = "out", reason = "401", since_ms = 1 }, 0)
     assert.same({ "stalled", "fine" }, { state(LIMIT_MS - 1), state(LIMIT_MS) })
     run:inherit_stall({ step = "out", reason = "400", since_ms = 1, is_rejecting = true }, 0)
@@ -72,7 +72,7 @@ describe("a running workflow", function()
     assert.equal("fine", state(4e6))
   end)
 
-  it("times a source's stall from its first error, and recovers on reconnection without new input", function()
+  it("counts as stalled some time after a source's first error, and recovers when the source reconnects", function()
     local call <close> = run:begin_call("in", true, 0)
     call:record_failure("connection lost", 1e6)
     assert.same({ "retrying", "stalled" }, { state(1e6 + 1), state(1e6 + 15000) })

@@ -13,7 +13,7 @@ local function new_edge(joined)
   end }
 end
 
-describe("a source with a slow destination", function()
+describe("a workflow source with a slow destination", function()
   it("keeps reading, unless other destinations have too much data in flight", function()
     local joined, shrunk = {}, 0
     local edges = { new_edge(joined), new_edge(joined), new_edge(joined) }
@@ -32,7 +32,7 @@ describe("a source with a slow destination", function()
   end)
 end)
 
-describe("sources with a backlog", function()
+describe("workflow sources that have a backlog of input", function()
   it("divide the maximum batch size among themselves until their backlog ends", function()
     local one <const>, two <const>, quiet <const> = {}, {}, {}
     assert.equal(LARGE, crowd.next_batch_size(one, LARGE, LARGE))

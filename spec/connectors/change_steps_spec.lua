@@ -47,7 +47,7 @@ describe("a transform step between a CDC source and a replica table", function()
       deleted = DELETE, ["filtered out by an update"] = LEAVE,
       ["filtered out with a new key"] = '{"_op":"update","id":2000,"_old":{"id":1},"status":"paid","body":"one"}\n',
     } do
-      it(("deletes the replica's row if it is %s, with %s"):format(name, steps), function()
+      it(("deletes the replica's row if the source row is %s, with the steps %s"):format(name, steps), function()
         helper.write(folder .. "/statuses.csv", "status,label\nopen,Open\n")
         local result <const> = run(steps, change)
         assert.equal(0, result.status, result.err)
@@ -56,12 +56,12 @@ describe("a transform step between a CDC source and a replica table", function()
     end
   end
 
-  it("warns once that it assumes the destination's key if the source does not describe its own key", function()
+  it("warns once that it uses the replica's key if the source does not report its primary key", function()
     local result <const> = run([[{ "filter", where = "status == 'open'" }]], LEAVE .. LEAVE)
     assert.equal(1, select(2, result.err:gsub("the source does not describe its key", "")), result.err)
   end)
 
-  describe("whose key lacks a column of the source's key", function()
+  describe("whose key lacks one of the source's key columns", function()
     local DROP_VERSION <const> = '{ "drop", fields = { "version" } }'
 
     local function run_versions(steps, key)
@@ -88,7 +88,7 @@ describe("a transform step between a CDC source and a replica table", function()
       assert.equal("7|1\n", ask "select id, is_current from t")
     end)
 
-    it("does not delete the wrong row if the table has the missing column outside its key", function()
+    it("does not delete the wrong row if the replica has that column as a non-key column", function()
       ask "create table t (id int primary key, version int, is_current int)"
       local result <const> = add_version('{ "filter", where = "is_current == 1" }', "nil")
       assert.equal(0, result.status, result.err)
@@ -99,7 +99,7 @@ describe("a transform step between a CDC source and a replica table", function()
       ['{ "rename", fields = { version = "v" } }, { "filter", where = "is_current == 1" }'] = '{ "id", "v" }',
       ['{ "filter", where = "is_current == 1" }, { "format", fields = { k = "{id}.{version}" } }'] = '"k"',
     } do
-      it("succeeds if the key includes that column in another form, with " .. steps, function()
+      it("succeeds if that column is renamed or combined into the replica's key, with the steps " .. steps, function()
         assert.equal(0, add_version(steps, key).status)
         assert.equal("7|1\n", ask "select id, is_current from t")
       end)
@@ -127,7 +127,7 @@ describe("a transform step between a CDC source and a replica table", function()
     '{ "apply", reads = { "body" }, writes = { "size" }, call = function(body) return #(body or "") end }',
     '{ "rename", fields = { body = "text" } }, { "compute", fields = { size = "length(text)" } }',
   } do
-    it("fails instead of reading a column that an update omits as null, in " .. step, function()
+    it("fails if it reads a column that an update omits, instead of assuming null: " .. step, function()
       local result <const> = run(step, PARTIAL)
       assert.equal(1, result.status)
       assert.matches("in.jsonl:3: the update omits the unchanged column .*replica identity full", result.err)
@@ -141,7 +141,7 @@ describe("a transform step between a CDC source and a replica table", function()
     assert.equal("2|two\n3|one\n", ask "select id, text from t order by id")
   end)
 
-  it("logs one warning if a Lua function drops deletes or updates without checking _op", function()
+  it("logs one warning if a Lua function drops deletes or updates without checking the operation (_op)", function()
     local result <const> = run(LUA_FILTER, DELETE .. DELETE .. LEAVE)
     assert.equal(0, result.status)
     assert.equal(1, select(2, result.err:gsub("function: the step drops a delete", "")), result.err)
@@ -154,7 +154,7 @@ describe("a transform step between a CDC source and a replica table", function()
     assert.matches("chooses `_table` by a column", result.err)
   end)
 
-  it("logs no warning if a Lua function checks _op and drops deletes on purpose", function()
+  it("logs no warning if a Lua function checks the operation (_op) and drops deletes on purpose", function()
     local result <const> = run('function(row) if row._op == "delete" then return false end end', DELETE)
     assert.not_matches("drops a", result.err)
     assert.equal("1\n2\n", ask "select id from t")
@@ -165,7 +165,7 @@ describe("a transform step between a CDC source and a replica table", function()
     ["several new dicts"] = function() return python '[row, row] if row["id"] == 2 else [{"id": row["id"]}]' end,
     ["the method keep"] = function() return 'function(row) row:keep("id", "status") end' end,
   } do
-    it("fails instead of storing a delete as a row if _op is lost through " .. name, function()
+    it("fails instead of storing a delete as a row if the operation field (_op) is lost through " .. name, function()
       local result <const> = run(step(), '{"_op":"delete","id":2}\n' .. DELETE)
       assert.equal(1, result.status)
       assert.matches("lacks the field _op, without which the destination cannot apply this delete", result.err)
@@ -178,7 +178,7 @@ describe("a transform step between a CDC source and a replica table", function()
     assert.equal("2\n", ask "select id from t")
   end)
 
-  describe("that the command workflow check examines", function()
+  describe("is checked by `workflow check`, which", function()
     local function check(steps, destination)
       return helper.run { "workflow", "check", helper.write(folder .. "/flow.lua", ([[return {
         { "sqlite-changes", path = "shop.db", tables = { "t" }, triggers = true },
@@ -191,7 +191,7 @@ describe("a transform step between a CDC source and a replica table", function()
       ['{ "split", field = "tags" }'] = "earlier list", ['{ "keep", fields = { "id" } }'] = "removes the field _op",
       ['{ "route", into = "_table", routes = { "a: n > 1" } }'] = "chooses `_table` by a column",
     } do
-      it("causes a warning if it can make the replica diverge: " .. step, function()
+      it("warns if the step can make the replica differ from the source: " .. step, function()
         local result <const> = check(step)
         assert.equal(0, result.status)
         assert.matches("flow.lua:3: warning: .*" .. warning, result.err)
@@ -199,7 +199,7 @@ describe("a transform step between a CDC source and a replica table", function()
       end)
     end
 
-    it("causes no warning if it cannot make the replica diverge", function()
+    it("does not warn if the step cannot make the replica differ from the source", function()
       local result <const> = check [[{ "filter", where = "n > 1" }, { "sample", one_in = 2, by = "id" },
         { "format", fields = { _table = "old_{_table}" } }, function(row) row.n = row.id + 1 end,
         function(row) if row._op == "delete" then return false end end]]

@@ -1,5 +1,5 @@
 -- Tests the conformance checks themselves, with a correct in-memory source and destination, and with variants that each
--- have one deliberate fault. Catches a check that cannot fail.
+-- have one deliberate fault. This detects a check that can never fail.
 
 local conformance = require "mycorrizal.workflow.conformance"
 local record = require "mycorrizal.record"

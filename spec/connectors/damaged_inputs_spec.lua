@@ -105,7 +105,8 @@ describe("a workflow's input file", function()
   end
 
   for _, format in ipairs(FORMATS) do
-    it(("in the format %s is read intact or reported after truncation or corruption"):format(format), function()
+    it(("in the format %s is either read correctly or reported as failed if it is "
+      .. "truncated or corrupt"):format(format), function()
       local whole <const> = new_reader(write("whole." .. format, samples[format])):once()
       assert.same({}, whole.failures)
       assert.is_true(are_rows_intact(whole.rows))
@@ -117,7 +118,8 @@ describe("a workflow's input file", function()
       end
     end)
 
-    it(("in the format %s does not fail while it is being copied"):format(format), function()
+    it(("in the format %s is not reported as failed while another program is "
+      .. "still copying it"):format(format), function()
       local bytes <const> = samples[format]
       for _, mode in ipairs { "follow", "whole" } do
         local path <const> = write(mode .. "." .. format, bytes:sub(1, #bytes // 2), os.time() - 30)
@@ -132,7 +134,7 @@ describe("a workflow's input file", function()
       end
     end)
 
-    it(("in the format %s is reported if the disk fails at any read"):format(format), function()
+    it(("in the format %s is reported as failed if any read from the disk fails"):format(format), function()
       local path <const>, real_read <const> = write("disk." .. format, samples[format]), file.read
       finally(function() file.read = real_read end)
       for good_reads = 0, 12 do
@@ -204,7 +206,8 @@ describe("a workflow's input file", function()
 
   local DOCUMENTS <const> = '{"Records":[{"id":1},{"id":2}]}{"Records":[]}\n{"v":1,"Records":[{"id":3}],"w":2}\n'
 
-  it("with several JSON documents fails only those without the `records` list, and reads null as empty", function()
+  it("with several JSON documents fails only the documents that lack a list at the `records` path, "
+    .. "and treats null as an empty list", function()
     local text <const> = '{"Records":null}\n{"a":1}\n' .. DOCUMENTS .. '{"Records":"none"}{}{"Records":[{"id":4}]}\n'
     for _, size in ipairs { 20, 4096 } do
       local reader <const> = new_reader(write("mixed.json", text)):open({ once = true, batch_size = size })
@@ -214,7 +217,7 @@ describe("a workflow's input file", function()
     end
   end)
 
-  it("with several JSON documents yields the records of each, whatever their size and line breaks", function()
+  it("with several JSON documents yields the records of every document, regardless of size and line breaks", function()
     local path <const> = write("several.json", DOCUMENTS)
     assert.same({ 1, 2, 3 }, new_reader(path):once():field "id")
     assert.same({ 1, 2, 3 }, new_reader(path, { format = "jsonl" }):once():field "id")
@@ -226,7 +229,7 @@ describe("a workflow's input file", function()
     end
   end)
 
-  it("on S3 is read intact or reported after truncation or corruption", function()
+  it("on S3 is either read correctly or reported as failed if it is truncated or corrupt", function()
     if s3_server.why_not() then return pending(s3_server.why_not()) end
     local server <const> = s3_server.start()
     local client <const> = assert(s3_client.open({ bucket = "spec", url = server:url "" }, {}, function() end))

@@ -50,7 +50,8 @@ describe("a PostgreSQL destination whose user cannot bypass constraints", functi
     sync(rows)
   end
 
-  it("applies a long transaction that relies on deferred constraints, and restores them after a kill", function()
+  it("applies a long transaction that needs deferred constraints, "
+    .. "and restores the constraints if the workflow is killed partway", function()
     start([[create table p (id int primary key, n int unique deferrable initially deferred, r int4range,
         exclude using gist (r with &&) deferrable initially deferred);
       create table c (id int primary key, p int references p deferrable initially deferred);

@@ -39,7 +39,7 @@ describe("a source that reads files", function()
     assert.same({ "one", "two", "six" }, reader:once():field "content")
   end)
 
-  it("does not read an unchanged file again if an earlier release stored its position", function()
+  it("does not read an unchanged file again if its read position was stored by an earlier release", function()
     put("a", "one")
     local reader <const> = documents({}):once()
     for path, position in pairs(reader.positions) do
@@ -66,7 +66,8 @@ describe("a source that reads files", function()
 
   for mode, expected in pairs { follow = { "one", "two" }, whole = { "one", "one", "two" } } do
     for _, filter in ipairs { "cat", "gzip" } do
-      it(("notices that %s has extended a file within one clock tick, in mode %s"):format(filter, mode), function()
+      it(("reads data that `%s` appends without changing the file's "
+        .. "timestamps, in mode %s"):format(filter, mode), function()
         logs:run(("echo one | %s >a"):format(filter))
         local reader <const> = logs:reader("a", { mode = mode, min_age = 0, format = "lines" }):once()
         logs:run(("echo two | %s >>a"):format(filter))

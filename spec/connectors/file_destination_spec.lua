@@ -56,7 +56,7 @@ describe("the file destination", function()
     assert.equal('{"id": 1, "price": 1.10}\n{"id":2}\n', read())
   end)
 
-  it("truncates the file to the stored position after a restart", function()
+  it("truncates the file to its last checkpoint (stored position) after a restart", function()
     local output = open()
     assert(output:write { { id = 1 } })
     local place <const> = flush(output)
@@ -145,7 +145,7 @@ describe("the file destination", function()
     assert.equal(table.concat(given), read "disk/out.jsonl")
   end)
 
-  it("rolls the file back to its original content if it restarts before storing any position", function()
+  it("rolls the file back to its original content if it restarts before its first checkpoint", function()
     helper.write(folder .. "/out.jsonl", '{"by":"somebody"}\n')
     local output = open()
     assert(output:write { { id = 1 } })
@@ -188,7 +188,7 @@ describe("the file destination", function()
       assert.equal('{"id":4}\n{"id":5}\n', read())
     end)
 
-    it("rolls back to the stored position after a restart, and deletes the files written since", function()
+    it("rolls back to the last checkpoint after a restart, and deletes the files written since", function()
       local output = open { size = 20 }
       assert(output:write { { id = 1 } })
       local place <const> = flush(output)
@@ -217,8 +217,8 @@ describe("the file destination", function()
     end)
   end)
 
-  describe("that publishes only complete files (whole = true)", function()
-    it("does not publish the file before its position is stored", function()
+  describe("that gives a file its final name only when it is complete (whole = true)", function()
+    it("does not create the final file before the checkpoint is stored", function()
       local output <const> = open { whole = true }
       assert(output:write { { id = 1 } })
       assert.is_nil(read())
@@ -230,7 +230,7 @@ describe("the file destination", function()
       assert.same({ "out.jsonl" }, names())
     end)
 
-    it("publishes the file at the next start if it stopped right after storing the position", function()
+    it("creates the final file at the next start if the workflow stopped right after the checkpoint", function()
       local output <const> = open { whole = true }
       assert(output:write { { id = 1 } })
       local place <const> = flush(output, true)
@@ -263,7 +263,7 @@ describe("the file destination", function()
         helper.write(folder .. "/own/begun", (begun:gsub('"inode":%d+', '"inode":' .. place.file.inode)))
       end,
     } do
-      it("does not publish an unfinished file after a crash " .. when, function()
+      it("does not give an unfinished file its final name after a crash " .. when, function()
         local output <const> = open { whole = true }
         assert(output:write { { id = 1 } })
         local place <const>, stored <const> = flush(output, true)
@@ -278,7 +278,7 @@ describe("the file destination", function()
       end)
     end
 
-    it("deletes an unpublished file after a restart if its position was never stored", function()
+    it("deletes a temporary file after a restart if its checkpoint was never stored", function()
       local output <const> = open { whole = true }
       assert(output:write { { id = 1 } })
       output:close()
@@ -316,7 +316,7 @@ describe("the file destination", function()
       return table.concat(parts)
     end
 
-    it("resumes at the stored position, and publishes the workbook once it is complete", function()
+    it("resumes at the last checkpoint, and gives the workbook its final name once it is complete", function()
       local output = open(options)
       assert(output:write { { id = 1, name = "a" } })
       local place <const> = flush(output)

@@ -62,7 +62,7 @@ local function define_tests(file_system)
     assert_exact()
   end)
 
-  it("is read without loss if the source can read only three batches between rotations", function()
+  it("is read without loss if the file source can read only three batches between rotations", function()
     for _ = 1, 5 do
       rotate_and_write()
       scan()
@@ -93,7 +93,8 @@ local function define_tests(file_system)
   end
 
   for _, period in ipairs { 5, 11 } do
-    it(("is read without loss if it is rotated after every %d files that a scan lists"):format(period), function()
+    it(("is read without loss if it is rotated each time that a directory scan has "
+      .. "examined %d files"):format(period), function()
       rotate_and_write()
       scan_slowly(period, rotate_and_write)
       for _ = 1, 3 do
@@ -105,7 +106,7 @@ local function define_tests(file_system)
     end)
   end
 
-  it("is read without loss if its rotated files are renamed to lower numbers during a scan", function()
+  it("is read without loss if its rotated files are renamed to lower numbers during a directory scan", function()
     local function rotate_downwards()
       for number = 1, GENERATIONS + 40 do
         os.rename(logs:path("app.log." .. number + 1), logs:path("app.log." .. number))
@@ -121,7 +122,7 @@ local function define_tests(file_system)
     assert_exact()
   end)
 
-  it("causes a warning if it has compressed files and is rotated during 20 scans in a row", function()
+  it("causes a warning if it has compressed rotated files and is rotated during 20 directory scans in a row", function()
     logs:empty "app.log.99.gz"
     rotate_and_write()
     for _ = 1, 20 do

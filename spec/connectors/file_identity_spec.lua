@@ -45,7 +45,7 @@ describe("the file source", function()
     assert.equal(4, #reader:once():once().rows)
   end)
 
-  it("does not read lines twice if a copytruncate copy is shorter than the part that it has read", function()
+  it("does not repeat lines if logrotate's copytruncate makes a copy that lacks the last line already read", function()
     for _, count in ipairs { 3, 3000 } do
       logs:append("app.log", lines(1, count))
       logs:copy("app.log", "app.log.1")
@@ -80,7 +80,8 @@ describe("the file source", function()
     assert.same({ 1, 2, 3 }, reader:until_count(3):close():once():field "n")
   end)
 
-  it("reads a rotated file that it discovers only after it has stored a position in the newer log", function()
+  it("reads a rotated file that it discovers only after it has already read newer lines from the "
+    .. "current log", function()
     logs:append("app.log", lines(0, 0))
     local reader <const> = logs:reader("app.log", { rotated_to = { "old" } }):open():until_count(1):at_hand(9)
     file_clock.tick()
@@ -114,7 +115,7 @@ describe("the file source", function()
     assert.same(numbers(1, 9), reader:until_count(9):close():field "n")
   end)
 
-  it("reads a rotated file that was created before the next older one was compressed", function()
+  it("does not skip app.log.1 if the older app.log.2 was compressed after app.log.1 was created", function()
     logs:append("app.log", lines(1, 2))
     local reader <const> = logs:reader("app.log"):once()
     logs:rename("app.log", "app.log.2")
@@ -148,7 +149,8 @@ describe("the file source", function()
     assert.matches("line 3 of .* has 500008 bytes", reader.failures[1].reason)
   end)
 
-  it("ends a batch at offset 0 if a destination stored that position while the file was empty", function()
+  it("returns an empty first batch if a destination's checkpoint is at offset 0, "
+    .. "from when the file was empty", function()
     logs:empty "app.log"
     local part <const>, stop = next(logs:reader("app.log"):once().positions)
     logs:append("app.log", lines(1, 2))
@@ -157,7 +159,7 @@ describe("the file source", function()
     assert.same({ 1, 2 }, reader:until_count(2):close():field "n")
   end)
 
-  it("resumes from positions that the first release stored, which lack the newer fields", function()
+  it("resumes from read positions in the format of the first release", function()
     for _, pattern in ipairs { "app.log", "app.log*" } do
       logs:append("app.log", lines(1, 2))
       local reader <const> = logs:reader(pattern):once()

@@ -1,5 +1,5 @@
--- Checks that the file source does not silently lose or repeat lines when a file's name and content hardly show which
--- log it was rotated from.
+-- Checks that the file source does not silently lose or repeat lines when a file's name and content barely indicate
+-- which log it was rotated from.
 
 local file_clock = require "spec.support.file_clock"
 local helper = require "spec.support.helper"
@@ -26,7 +26,8 @@ describe("the file source", function()
   end
 
   for _, mode in ipairs { "create", "olddir and compress", "copytruncate" } do
-    it("reads the rotated files of a log created after the first run, with " .. mode, function()
+    it("reads the rotated files of a log that was created after the first run, "
+      .. "with the rotation mode " .. mode, function()
       logs:append("logs/other.log", lines(1, 1))
       logs:append("logs/app.log.7", lines(90, 90))
       logs:age "logs/app.log.7"
@@ -41,7 +42,7 @@ describe("the file source", function()
     end)
   end
 
-  it("does not read a log before the rest of a rotated file that is being compressed", function()
+  it("waits for a rotated file to be fully compressed, and reads it before the current log", function()
     logs:append("logs/app.log.1", lines(1, 20000))
     logs:run "cd logs && gzip -c app.log.1 >../whole && rm app.log.1 && head -c 20000 ../whole >app.log.1.gz"
     file_clock.tick()
@@ -52,7 +53,7 @@ describe("the file source", function()
     assert.same(numbers(1, 20001), reader:until_count(20001):field "n")
   end)
 
-  it("reads lines that copytruncate moves out of an emptied log while an older copy is being compressed", function()
+  it("loses no line if a log is rotated again with copytruncate while the previous copy is being compressed", function()
     logs:append("logs/app.log", lines(1, 200))
     local reader <const> = logs:reader("logs/app.log"):open():until_count(200)
     finally(function() reader:close() end)
@@ -92,7 +93,7 @@ describe("the file source", function()
     end
   end
 
-  it("warns that it skips a file whose name looks rotated, but whose origin it cannot verify", function()
+  it("skips, with a warning, a file that is named like a rotated file but cannot be traced to the log", function()
     logs:empty "logs/app.log"
     local reader <const> = logs:reader("logs/app.log"):once()
     logs:append("logs/app.log", lines(1, 1))
@@ -128,7 +129,7 @@ describe("the file source", function()
   end)
 
   for _, mode in ipairs { "copytruncate", "copytruncate and compress", "copytruncate and delaycompress" } do
-    it("delivers a new line that equals the previous line, after each " .. mode, function()
+    it("does not mistake an identical new line for one already read, after each rotation by " .. mode, function()
       logs:append("logs/app.log", lines(1, 1))
       local reader <const> = logs:reader("logs/app.log"):once()
       for count = 2, 4 do
@@ -139,7 +140,7 @@ describe("the file source", function()
     end)
   end
 
-  it("warns of possible loss if a truncated log is refilled with content that starts like its copy", function()
+  it("warns of possible loss if, after copytruncate, the log's new content starts with its old content", function()
     logs:append("logs/app.log", lines(1, 1))
     local reader <const> = logs:reader("logs/app.log"):once()
     rotate "copytruncate"
@@ -213,7 +214,7 @@ describe("the file source", function()
     assert.same({ "half a line" }, reader:once():field "line")
   end)
 
-  it("in whole mode reads a file again if it is recreated after a run has seen it deleted", function()
+  it("with mode = whole reads a file again if it is deleted before one run and recreated before the next", function()
     local reader <const> = logs:reader("logs/*", { mode = "whole", min_age = 0 })
     for count = 1, 3 do
       logs:append("logs/a.jsonl", lines(1, 1))

@@ -9,7 +9,7 @@ local DATED <const> = {
   "x-20261224T183001-2",
 }
 
-describe("the rotated files of a file destination", function()
+describe("the file source reads rotated output files (with a timestamp in their names)", function()
   local folder
   before_each(function() folder = helper.new_folder() end)
   after_each(function() helper.remove(folder) end)
@@ -25,13 +25,13 @@ describe("the rotated files of a file destination", function()
   end
 
   for _, mode in ipairs { "follow", "whole" } do
-    it("are read after an older file without a timestamp, in mode " .. mode, function()
+    it("after an older file with a plain name, in mode " .. mode, function()
       check(mode, { "x", table.unpack(DATED) }, 1)
     end)
-    it("are read before a newer file without a timestamp, in mode " .. mode, function()
+    it("before a newer file with a plain name, in mode " .. mode, function()
       check(mode, { DATED[1], DATED[2], "x" }, 1)
     end)
-    it("are read in modification time order, in mode " .. mode, function() check(mode, DATED, 1) end)
-    it("are read in name order if times are equal, in mode " .. mode, function() check(mode, DATED, 0) end)
+    it("in modification time order, in mode " .. mode, function() check(mode, DATED, 1) end)
+    it("in name order if modification times are equal, in mode " .. mode, function() check(mode, DATED, 0) end)
   end
 end)

@@ -111,7 +111,8 @@ local function define_tests(file_system)
     for seed = FIRST_SEED, FIRST_SEED + SEEDS - 1 do
       for i, pattern in ipairs(PATTERNS) do
         if SEEDS > 1 or i == #mode % #PATTERNS + 1 then
-          it(("yields each line once, in order, with %s and path %s (seed %d)"):format(mode, pattern, seed), function()
+          it(("yields each line once, in order, "
+            .. "with the rotation mode %s and the path %s (seed %d)"):format(mode, pattern, seed), function()
             run_model(mode, pattern, seed)
           end)
         end
@@ -121,7 +122,8 @@ local function define_tests(file_system)
 
   for _, mode in ipairs { "delaycompress", "compress", "copytruncate and compress", "renamecopy" } do
     for seed = 1, SEEDS do
-      it(("yields each line once, in order, during concurrent rotations with %s (%d)"):format(mode, seed), function()
+      it(("yields each line once, in order, "
+        .. "if it is rotated during reading (mode %s, seed %d)"):format(mode, seed), function()
         reader = new_reader(mode, PATTERNS[(seed + #mode) % 2 + 1])
         logs:append("logs/app.log", log_files.lines(1, 5000))
         reader:open():until_count(1)

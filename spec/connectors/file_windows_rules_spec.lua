@@ -68,7 +68,8 @@ describe("the file source", function()
     assert.not_matches("warn", table.concat(reader.said))
   end)
 
-  it("reads late lines of a rotated, formerly empty file in order, without file creation times", function()
+  it("reads lines in order if an empty log is rotated and then appended to, "
+    .. "on a file system without creation times", function()
     local logs <const>, revert_rules <const> = log_files.new(), windows_file_rules.apply "FAT"
     finally(function()
       revert_rules()
@@ -101,7 +102,7 @@ describe("the file source", function()
   end)
 end)
 
-describe("the file source, when a file ID is reused,", function()
+describe("the file source, when Windows reuses a file ID (inode number),", function()
   local HEADER <const> = '{"header":true}\n'
   local logs, reader, revert_rules
 
@@ -146,7 +147,8 @@ describe("the file source, when a file ID is reused,", function()
     assert.same({ 1, 2, 3, 4 }, numbers())
   end)
 
-  it("reads rotated files in order if the newer one has the ID and the header of the former log", function()
+  it("reads rotated files in order if the newer rotated file has the same ID and header line as the "
+    .. "deleted log", function()
     write("app.log", HEADER)
     reader = logs:reader("app.log"):once()
     write("app.log", log_files.lines(1, 2))
@@ -171,7 +173,7 @@ describe("the file source, when a file ID is reused,", function()
     assert.same(log_files.numbers(1, 11), numbers())
   end)
 
-  it("does not read a compressed copy twice if the next copy gets its former ID and name", function()
+  it("does not repeat a rotated file's lines after it is compressed and a new file gets its ID and name", function()
     write("app.log", "")
     reader = logs:reader("app.log"):open():at_hand(100)
     write("app.log.1", log_files.lines(1, 2))

@@ -118,7 +118,8 @@ describe("the last step of a migration to PostgreSQL (workflow finish)", functio
     assert.equal("1", to:ask "table x_posts")
   end)
 
-  it("loses no rows if a wildcard mapping is added later, because the workflow fails until a resync", function()
+  it("misses no rows if a wildcard table mapping is added later, "
+    .. "because the workflow fails until the table is copied again", function()
     local sync <close>, from <const> = copy_blog(POSTS)
     from:ask "insert into posts values (2)"
     helper.write(sync.file, ("return { " .. FROM_MYSQL .. TO_POSTGRES .. " }"):format(from.url, '"blog.*"', to.url,
@@ -175,7 +176,7 @@ describe("the last step of a migration to PostgreSQL (workflow finish)", functio
     assert.same({ "create the check constraint changed" }, sync:finish(0).statement)
   end)
 
-  it("makes the first label the default of a NOT NULL enum, and reports unsigned columns", function()
+  it("makes the first value of a MySQL NOT NULL enum the column's default, and reports unsigned columns", function()
     local sync <close>, from <const> = copy_blog [[create table t (id int unsigned auto_increment primary key,
       e enum('it''s', 'y') not null, optional enum('not unsigned'), stock int unsigned, price decimal(5,2) zerofill);
       create table u (id int primary key, mood enum('?', 'x') not null) charset utf8mb4]]

@@ -15,7 +15,7 @@ local FAMILY <const> = [[create table p (id int primary key, u int not null defa
 local NEW_KEY <const> = [[alter table c drop constraint parent;
   alter table p drop constraint p_pkey, add primary key (u)]]
 
-describe("replication that continues after the command workflow finish", function()
+describe("replication that continues after `workflow finish` has added indexes and constraints", function()
   if postgres.why_not() or mysql.why_not() then return pending(postgres.why_not() or mysql.why_not()) end
   local server, mariadb, count = nil, nil, 0
   setup(function() server, mariadb = postgres.start_logical(), mysql.start_with_binlog "mariadb" end)
@@ -146,7 +146,8 @@ describe("replication that continues after the command workflow finish", functio
     assert.equal("5000000001", to:ask "select nextval('t_id_seq')")
   end)
 
-  it("suggests dropping a user's foreign key that blocks a type change, and changes nothing if stopped", function()
+  it("suggests dropping a user's foreign key that blocks a column type change, "
+    .. "and changes nothing if it is interrupted", function()
     local sync <close>, from, to = new_sync("mysql", FAMILY)
     to:ask "create table own (p int, constraint own foreign key (p) references p (id))"
     from:ask "alter table c alter p type bigint; alter table p alter id type bigint; insert into p values (1 << 30)"
@@ -169,7 +170,7 @@ describe("replication that continues after the command workflow finish", functio
     assert.matches("create the foreign key parent", table.concat(sync:finish(0).statement))
   end)
 
-  it("drops a temporarily disabled foreign key for good if it conflicts with the source's new schema", function()
+  it("does not restore a temporarily disabled foreign key that conflicts with the source's new schema", function()
     for _, sql in ipairs { NEW_KEY, [[alter table p rename to old; create table p (id int primary key)]] } do
       local sync <close>, from = new_sync("postgres", FAMILY, true)
       from:ask(sql)
@@ -218,7 +219,7 @@ describe("replication that continues after the command workflow finish", functio
     assert.not_matches("resync", out)
   end)
 
-  it("can be verified and finished after --from now, which warns that it copies nothing", function()
+  it("warns that --from now skips the table copy, and can still be verified, copied again and finished", function()
     local sync <close>, from = new_sync "postgres"
     server:drop_slots()
     from:ask "insert into t default values"

@@ -299,7 +299,8 @@ describe("the last step of a database migration (workflow finish)", function()
   } do
     local source <const>, destination <const> = route:match "(%a+) (%a+)"
     local it <const> = route:find "mysql" and mysql.why_not_engine "mysql" and pending or it
-    it(("translates or lists everything in an unusual schema, from %s to %s"):format(source, destination), function()
+    it(("translates an unusual schema and lists what it cannot translate, "
+      .. "from %s to %s"):format(source, destination), function()
       local from <const> = source == "postgres" and new_postgres(UNUSUAL_POSTGRES)
         or new_mysql(source, "shop", UNUSUAL_MYSQL)
       if source == "mariadb" then from:ask "create sequence s; alter table child alter id set default (nextval(s))" end
@@ -323,7 +324,7 @@ describe("the last step of a database migration (workflow finish)", function()
   local VALUES <const> = [[create table t (id char(32) primary key, s text, doc json, span bigint, flag tinyint(1));
     insert into t values ('A0EEBC999C0B4EF8BB6D6BB9BD380A11', 'a\0b', '{"k": "x\\u0000\\\\u0000"}', -90000000001, 1)]]
 
-  it("lets `workflow verify` accept cast values and removed NUL characters, but not a wrong value", function()
+  it("lets `workflow verify` accept values changed by the options `casts` and `nul`, but not a wrong value", function()
     local from <const>, to <const> = new_mysql("mariadb", "shop", VALUES), new_postgres()
     local sync <close> = finish.new(FROM_MYSQL .. [[{ "postgres", url = %q, create = true, nul = "remove", casts = {
       ["char(32)"] = "uuid", json = "json", ["t.span"] = "interval", tinyint = "boolean",

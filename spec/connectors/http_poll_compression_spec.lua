@@ -50,7 +50,7 @@ describe("http-poll", function()
     return poll { page_max = page_max }
   end
 
-  it("rejects a response with a Content-Encoding if it is truncated at any byte", function()
+  it("rejects a compressed response (Content-Encoding) that is truncated at any byte", function()
     for _, encoder in ipairs(ENCODERS) do
       local body <const> = compress(encoder[2], LINES)
       assert.same({ LINES }, { download(body, encoder[1]) })

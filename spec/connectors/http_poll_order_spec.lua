@@ -8,7 +8,7 @@ local http <const> = require "mycorrizal.http"
 local record <const> = require "mycorrizal.record"
 local source <const> = require "connectors.http-poll"
 
-describe("http-poll", function()
+describe("the http-poll source, which detects new records by a sort field (`by`),", function()
   local server, body, position
 
   setup(function()
@@ -47,7 +47,7 @@ describe("http-poll", function()
     return poll { by = "id", dates = dates }
   end
 
-  it("delivers a new record once if its `by` field is higher, in many number, ID and date formats", function()
+  it("delivers a record with a higher sort value exactly once, for many number, ID and date formats", function()
     for _, case in ipairs {
       { "01e9", "0200" }, { "1e99", "2e01" }, { "0199", "019a" }, { "0a10", "0a9f" }, { "1999", "1a00" },
       { "0x7fffffffffffffff", "0x8000000000000000" }, { "0xff", "0x100" }, { "9.5", "10.25" }, { "-2", "-1" },
@@ -70,7 +70,7 @@ describe("http-poll", function()
     assert.same({ line "01/02/2025" .. "\n", "" }, { poll { by = "id", dates = "dmy" } })
   end)
 
-  it("warns if it skips a record because its `by` value sorts lower when compared as a string", function()
+  it("warns if it skips a record because its sort value is lower when compared as a string", function()
     for _, case in ipairs {
       { "ff", "100" }, { "v1.9", "v1.10" }, { "Jan 31, 2025", "Feb 01, 2025" }, { "12/31/24", "01/02/25" },
       { "11:00 AM", "01:00 PM" }, { "f47ac10b-58cc-4372-a567-0e02b2c3d479", "16fd2706-8baf-433b-82eb-8c7fada847da" },
@@ -79,7 +79,7 @@ describe("http-poll", function()
     end
   end)
 
-  it("fails if the JSON path in the option `next` does not match the response's structure", function()
+  it("fails if the JSON path of the next-page link (`next`) does not match the response's structure", function()
     for _, case in ipairs {
       { "links.0.href", '"links":[{"href":"?p=2"}]', "^error: .*links is a list" },
       { "links[0].href", '"links":[{"href":"?p=2"}]', "^error: .*links is a list" },

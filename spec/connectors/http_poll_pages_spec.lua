@@ -42,7 +42,7 @@ describe("http-poll", function()
 
   local function ids(lines) return (lines:gsub('[^\n]-"id":"?(%d+)[^\n]*\n', "%1")) end
 
-  it("fails on an invalid page instead of treating it as the last page, and later resumes there", function()
+  it("fails on an invalid page instead of treating it as the last page, and later resumes at that page", function()
     for _, broken in ipairs {
       { "text/html", "<html>maintenance</html>" }, { JSON, "<!DOCTYPE html>" }, { "text/html", "<h1>Down</h1>" },
       { JSON, "" }, { "text/html", " \n" }, { JSON, "busy" }, { "text/plain", "busy" }, { JSON, '{"error":"busy"}' },
@@ -138,7 +138,7 @@ describe("http-poll", function()
     end
 
     for _, paging in ipairs { "number", "offset", "link" } do
-      it("delivers rows that moved to an earlier page during an outage, paging by " .. paging, function()
+      it("delivers rows that moved to an earlier page during an outage, with pagination by " .. paging, function()
         for deleted = 1, 3 do
           reset(9)
           before_page = function(from) return from > 0 and { status = 500 } end

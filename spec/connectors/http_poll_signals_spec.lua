@@ -77,7 +77,8 @@ describe("http-poll", function()
     end
   end)
 
-  it("fails on has_more beside a list of objects if `records` is unset, but only warns without a list", function()
+  it("without the option `records` fails on has_more = true if the response has a list of objects, "
+    .. "and otherwise only warns", function()
     respond = '{"d":[{"id":1}],"has_more":true}'
     expect({}, "", "^EINVAL: .*has_more announces")
     respond = '{"id":1,"has_more":true}'
@@ -224,7 +225,8 @@ describe("http-poll", function()
     expect({ by = "t" }, "12", "^warn: [^\n]*no value in the field t [^\n]*\n$")
   end)
 
-  it("still delivers new records after a record with a placeholder date such as 9999-12-31", function()
+  it("still delivers new records after a record whose sort field (`by`) has a placeholder date such "
+    .. "as 9999-12-31", function()
     for _, never in ipairs { "9999-12-31T00:00:00Z", "9999-12-31", "9999-12-31T23:59:59.9999999", "12/31/9999" } do
       local list <const> = ('[{"id":1,"t":"2020-01-01T00:00:00Z"},{"id":2,"t":"%s"}'):format(never)
       position, respond = nil, list .. "]"
@@ -235,7 +237,7 @@ describe("http-poll", function()
     end
   end)
 
-  it("warns if the highest timestamp in the `by` field is in the future", function()
+  it("warns if the highest timestamp in the field that identifies new records (`by`) is in the future", function()
     for _, time in ipairs { "2206-01-01T00:00:00Z", "31/12/2206" } do
       position, respond = nil, ('[{"id":1,"t":"%s"}]'):format(time)
       expect({ by = "t" }, "1", "^warn: .*2206.*in the future")

@@ -181,7 +181,8 @@ describe("all outgoing HTTP clients", function()
   end)
 
   for _, situation in ipairs(SITUATIONS) do
-    it(("have the same outcome (success, transient or permanent error) for %s"):format(situation[1]), function()
+    it(("have the same outcome (success, "
+      .. "transient or permanent error) in this situation: %s"):format(situation[1]), function()
       set_environment(situation.env)
       local expected <const>, actual <const> = {}, {}
       for name, request in pairs(CLIENTS) do

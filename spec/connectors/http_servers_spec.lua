@@ -123,14 +123,15 @@ describe("HTTP connectors", function()
     assert.matches("the cursor may have expired", err)
   end)
 
-  it("deliver only the pages whose ETag changed, also after a full last page", function()
+  it("deliver only the pages whose ETag changed, and find a new page after a last page that was full", function()
     set { items = items(4) }
     assert.same({ "1234", "" }, { poll "/etag", (poll "/etag") })
     set { items = items(5) }
     assert.equal("5", (poll "/etag"))
   end)
 
-  it("deliver a late record with the newest timestamp once, and compare times across time zones", function()
+  it("deliver a new record once even if its timestamp equals the newest one seen, "
+    .. "and compare times across time zones", function()
     local list <const> = { { id = 1, at = "2026-10-25T02:50:00+02:00" } }
     for id, at in ipairs {
       list[1].at, "2026-10-25T00:50:00Z", "2026-10-25T00:50:00.0000001Z", "2026-10-25 02:10+01",

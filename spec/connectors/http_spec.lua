@@ -105,7 +105,7 @@ describe("the http source", function()
       assert.matches("the charset shift_jis is not supported", answer)
     end)
 
-    it("every value of a repeated form field or query parameter", function()
+    it("a repeated form field or query parameter, and stores all of its values", function()
       assert(listen { methods = { "GET", "POST" } })
       brings("application/x-www-form-urlencoded", "item=tea&n=7&item=milk&item=",
         '{"item":["tea","milk",""],"n":"7"}\n')
@@ -155,7 +155,8 @@ sys.stdout.buffer.write(z.compress(b'{"a":') + z.flush(zlib.Z_FULL_FLUSH) + z.co
       end
     end)
 
-    it("an event that has the field of a webhook challenge, and does not store pure challenges", function()
+    it("webhook verification challenges without storing them, "
+      .. "but stores a real event that has a `challenge` field", function()
       assert(listen { challenge = "challenge", token = { "it" } })
       local function answer(body, token, path)
         local status, echo = send(body, { Authorization = token }, path)
@@ -185,12 +186,12 @@ sys.stdout.buffer.write(z.compress(b'{"a":') + z.flush(zlib.Z_FULL_FLUSH) + z.co
       assert.equal(415, (send("{}", { ["Content-Encoding"] = "br" })))
     end)
 
-    it("the configured format, whatever content type the sender declares", function()
+    it("a body in the configured format, whatever content type the sender declares", function()
       assert(listen { format = "csv", header = false, columns = { "a", "b" } })
       brings("application/octet-stream", "1,2\n", '{"a":"1","b":"2"}\n')
     end)
 
-    it("requests whose headers and item numbers it adds as fields, which the body cannot override", function()
+    it("a request, and adds chosen headers and each record's index as fields that the body cannot override", function()
       assert(listen { headers = { delivery = "X-Delivery", event = "X-Event" }, number = "item" })
       send('[{"a":{}},{},{"delivery":"own"}]', { ["X-Delivery"] = '7"7' })
       local rows = {}
@@ -293,7 +294,7 @@ sys.stdout.buffer.write(z.compress(b'{"a":') + z.flush(zlib.Z_FULL_FLUSH) + z.co
       return out:match("(%x+)%s*$")
     end
 
-    it("Stripe, which may send several, and rejects a timestamp that is off by over five minutes", function()
+    it("Stripe, also with several in one request, and rejects a timestamp that is off by over five minutes", function()
       local right = sign("whsec", NOW .. "." .. BODY)
       local headers = { ["Stripe-Signature"] = ("t=%d,v1=%s,v1=%s,v0=x"):format(NOW, ("0"):rep(64), right) }
       assert.is_nil(check("stripe", "whsec", headers, NOW + 299))

@@ -61,7 +61,8 @@ mysql_changes.each_engine({ describe = describe, pending = pending, setup = setu
       assert_equal(query)
     end)
 
-    it("repairs changed values of any type in a resync, whatever indexes and checks the table has", function()
+    it("repairs changed values of any type in a resync (full copy), "
+      .. "whatever indexes and checks the table has", function()
       for _, database in ipairs { source, copy } do
         database:ask [[create table t (id bigint auto_increment, name varchar(9), shape point not null, bits bit(9),
           tags set('a', 'b'), f float check (f > 0), doc json, body text, at timestamp default now() on update now(),
@@ -97,7 +98,8 @@ mysql_changes.each_engine({ describe = describe, pending = pending, setup = setu
       assert.equal("0", copy:ask "select count(*) from t")
     end)
 
-    it("applies deletes and key changes during the initial copy, and preserves rows that only it has", function()
+    it("applies deletes and key changes during the initial copy, "
+      .. "and preserves rows that the source never had", function()
       for _, database in ipairs { source, copy } do
         database:ask [[create table t (id int primary key, n int not null unique, body blob not null,
           at timestamp not null, doc json not null)]]
@@ -220,7 +222,7 @@ describe("a SQLite destination whose tables have the source's definitions", func
     assert_equal()
   end)
 
-  it("discards an unfinished copy after --from now", function()
+  it("discards an unfinished table copy when the workflow is restarted with --from now", function()
     sync "select 1"
     assert.equal(137, run_until(folder, "sqlite.committed:2", "--from", "start", "--yes").status)
     assert.equal(0, run_until(folder, "nowhere:1", "--from", "now", "--yes").status)

@@ -106,7 +106,7 @@ describe("the journald source", function()
     assert.equal("match", (side.check { options = { match = { "message=x" } } }))
   end)
 
-  it("starts at the end with --from now, even if the last entry does not match", function()
+  it("starts at the journal's end with --from now, even if the last entry does not match the unit filter", function()
     journal:write_numbered(1, 2, "shop.service")
     journal:write_numbered(3, 3, "mail.service")
     local reader <const> = new_reader { units = { "shop" } }:open { start = "now", once = true }:to_end():close()
@@ -137,7 +137,8 @@ describe("the journald source", function()
     assert.matches("^warn: the journal no longer contains", reader.said[1])
   end)
 
-  it("returns an empty batch at a destination's stored position, even if that entry was deleted", function()
+  it("returns an empty batch that ends at a destination's checkpoint, "
+    .. "even if the journal entry there was deleted", function()
     journal:write_numbered(1, 2)
     local stop <const> = new_reader():once().positions.journal
     assert(uv.fs_unlink(journal:rotate()))
@@ -170,7 +171,7 @@ describe("the journald source", function()
 
   local function reboot_with_clock_behind() journal.boot, journal.clock_us = 2, -3600 * 1000000 end
 
-  it("reports once that it skips a new boot whose timestamps are earlier than its stored position", function()
+  it("reports once that it skips the entries after a reboot that set the clock behind its read position", function()
     journal:write_numbered(1, 2)
     local reader <const> = new_reader():once()
     journal:rotate()
@@ -184,7 +185,7 @@ describe("the journald source", function()
     assert.equal(1, #reader.failures)
   end)
 
-  it("reports a new boot with earlier timestamps while it is following the journal", function()
+  it("reports a reboot that sets the clock back while it is following the journal", function()
     journal:write_numbered(1, 2)
     local reader <const> = new_reader():open()
     reader.handle.check_every_ms = 50
@@ -195,7 +196,8 @@ describe("the journald source", function()
     assert.matches("new boot that starts before", reader:until_count(3).failures[1].reason)
   end)
 
-  it("delivers a boot with earlier timestamps if it is in the same file, and also the next boot", function()
+  it("delivers the entries after reboots that set the clock back, "
+    .. "if the first reboot stays in the same journal file", function()
     journal:write_numbered(1, 2)
     local reader <const> = new_reader():once()
     reboot_with_clock_behind()
@@ -209,7 +211,8 @@ describe("the journald source", function()
   end)
 
   for _, case in ipairs { "file", "subdirectory" } do
-    it(("waits for an unreadable %s, names it, and then delivers every entry"):format(case), function()
+    it(("reports an unreadable journal %s by name, "
+      .. "and delivers every entry once it is readable"):format(case), function()
       journal:write_numbered(1, 2)
       local machine <const> = journal.directory .. "/" .. ("a"):rep(32)
       assert(uv.fs_mkdir(machine, tonumber("755", 8)))

@@ -100,7 +100,7 @@ describe("change records (CDC) in Kafka topics", function()
 ]], consumer()())
   end)
 
-  it("make a SQL destination fail if a key change omits an unchanged large column", function()
+  it("make a SQL destination fail if an update changes a row's key but omits an unchanged large column", function()
     assert.equal("", produce({
       '{"_op":"insert","_table":"items","id":1,"large":"x"}',
       '{"_op":"update","_table":"items","id":2,"_old":{"id":1},"_unchanged":["large"]}',
@@ -177,7 +177,8 @@ describe("change records (CDC) in Kafka topics", function()
       consumer 'invalid = "keep"' ())
   end)
 
-  it("make the source fail if a MySQL key changes only in case, accents or padding across partitions", function()
+  it("make the source fail if a topic has several partitions and a MySQL key changes only in case, "
+    .. "accents or trailing spaces", function()
     local function move(old, new, source)
       broker:send(topic, ('{"id":%s}|{"op":"d","source":{%s},"before":{"id":%s}}\n{"id":%s}|\n')
         :format(old, source or '"db":"m"', old, old), "-K", "|", "-Z", "-p", "0", "-H",
@@ -218,7 +219,8 @@ describe("change records (CDC) in Kafka topics", function()
     end
   end)
 
-  it("make the source fail if added partitions move keys between old partitions with unread messages", function()
+  it("make the source fail if a topic with unread messages grows from 2 to 3 partitions, "
+    .. "which could reorder a key's changes", function()
     local run <const> = consumer()
     broker:topic(topic, 2)
     assert.equal("", run())
@@ -249,7 +251,8 @@ describe("change records (CDC) in Kafka topics", function()
     assert.equal("", produce({ '{"id":1}' }, 'topic = "TOPIC", timeout = "10s"'))
   end)
 
-  it("retain their table name without the Debezium envelope, also in tombstones", function()
+  it("retain their table name, also in tombstones, "
+    .. "if they are written as plain records instead of in Debezium's format", function()
     assert.equal("", produce({
       '{"_op":"insert","_table":"a","id":1}', '{"_op":"insert","_table":"b","id":1}',
       '{"_op":"delete","_table":"a","id":1}', '{"_op":"update","_table":"b","id":2,"_old":{"id":1}}',

@@ -89,7 +89,8 @@ describe("the kafka connector", function()
     assert.not_matches(topic, helper.run_program { "kcat", "-b", broker.brokers, "-L" }.out, 1, true)
   end)
 
-  it("reads two topics that cover the same period side by side, so that time windows include both", function()
+  it("reads two topics with overlapping timestamps in parallel, "
+    .. "so that each aggregation window includes both", function()
     local first <const>, second <const> = new_topic(1), new_topic(1)
     for _, topic in ipairs { first, second } do broker:send(topic, backfill.lines()) end
     backfill.check(('{ "kafka", brokers = %q, topic = { %q, %q } }'):format(broker.brokers, first, second), 2)

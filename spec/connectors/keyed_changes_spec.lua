@@ -11,7 +11,7 @@ local CHANGES <const> = [[
 {"_op":"delete","name":"never stored"}
 ]]
 
-describe("a destination that applies change records by key", function()
+describe("a workflow", function()
   local folder
   before_each(function() folder = helper.new_folder() end)
   after_each(function() helper.remove(folder) end)
@@ -27,14 +27,15 @@ describe("a destination that applies change records by key", function()
     return run('{ "file", path = "in.jsonl" }, ' .. destination)
   end
 
-  it("deletes the file of a deleted row or a changed key (documents)", function()
+  it("deletes the output file of a row that is deleted or whose key changes (documents destination)", function()
     local result <const> = apply(CHANGES, '{ "documents", path = "out" }')
     assert.equal(0, result.status, result.err)
     assert.equal(1, #helper.files_below(folder .. "/out"))
     assert.equal("green tea", helper.read(folder .. "/out/c"))
   end)
 
-  it("deletes the entry of a deleted row or a changed key, even from an earlier batch (septum)", function()
+  it("deletes the septum entry of a row that is deleted or whose key changes, "
+    .. "even if an earlier batch wrote it", function()
     local inserts <const>, others <const> = CHANGES:match "^(.-\n.-\n)(.*)$"
     for _, lines in ipairs { inserts, others } do
       local result <const> = apply(lines, '{ "septum", septum = "items", key = "name" }')
@@ -54,7 +55,7 @@ describe("a destination that applies change records by key", function()
     ['{ "filter", where = "_op == \'delete\' or content != null" }'] = "name",
     ['{ "filter", where = "not starts_with(name, \'never stored\') and length(name) < 1e2" }'] = "name",
   } do
-    it("deletes a row's old key after a key change passes through " .. step, function()
+    it("deletes a row's old key from a septum if the key change passes through the step " .. step, function()
       local result = apply(CHANGES, ('%s, { "septum", septum = "items", key = %q }'):format(step, key))
       assert.equal(0, result.status, result.err)
       result = run('{ "septum", septum = "items" }, { "stdout" }', "--from", "start", "--yes")
@@ -62,7 +63,7 @@ describe("a destination that applies change records by key", function()
     end)
   end
 
-  it("updates a row whose renamed 64-bit key changes, without rounding the old key (sqlite)", function()
+  it("applies a key change to SQLite without rounding the old 64-bit key, if a step renames the key column", function()
     local result = apply('{"_op":"insert","id":7300000000000000123}\n'
       .. '{"_op":"update","id":2,"_old":{"id":7300000000000000123}}\n',
       '{ "rename", fields = { id = "k" } }, { "sqlite", path = "o.db", table = "t", key = "k", create = true }')
@@ -79,7 +80,7 @@ describe("a destination that applies change records by key", function()
     ['{ "format", fields = { name = "item-{name}" } }'] = "in.jsonl:3: .*cannot derive the previous key",
     ['function(r) r.name = "item-" .. r.name end'] = "in.jsonl:3: .*not the previous key",
   } do
-    it("fails instead of losing a change if required metadata is lost in " .. step, function()
+    it("fails instead of losing a change record (CDC) if its metadata is lost in the step " .. step, function()
       local destination <const> = step .. ', { "septum", septum = "items", key = "name"%s }'
       local result = apply(CHANGES .. '{"_op":"update","name":"c","_unchanged":["content"]}\n', destination:format "")
       assert.equal(1, result.status)
@@ -97,7 +98,7 @@ describe("a destination that applies change records by key", function()
     ["a field that stores _op"] = { '{ "format", fields = { v = "{_op}" } }, ' .. KEEP, "1|delete\n2|update\n" },
     ["a function that reads _op"] = { "function(r) r.v = r._op end, " .. KEEP, "1|delete\n2|update\n" },
   } do
-    it("accepts records whose _op field a step has removed, given " .. name, function()
+    it("accepts change records (CDC) after a step removes their operation field (_op), given " .. name, function()
       local result <const> = apply('{"_op":"insert","id":1,"v":"a"}\n{"_op":"insert","id":2,"v":"b"}\n'
         .. '{"_op":"update","id":2,"v":"c","_old":{"id":2,"v":"b"}}\n{"_op":"delete","id":1,"v":"gone"}\n',
         ('%s{ "sqlite", path = "o.db", table = "t", create = true, %s }'):format(case[1], case.key or 'key = "id"'))
@@ -115,7 +116,8 @@ describe("a destination that applies change records by key", function()
     ["not (_op in ('delete', 'truncate') or v != 'on')"] = { "1\n2\n", "1\n2\n" },
     ["_op == 'insert'"] = { "1\n2\n", "1\n2\n" },
   } do
-    it("receives the deletes and truncates that could match the filter " .. where, function()
+    it("applies a delete or truncate that lacks the filtered column only if it could match "
+      .. "the filter " .. where, function()
       local steps <const> = ('{ "trim" }, { "filter", where = %q }, '):format(where)
         .. '{ "sqlite", path = "o.db", table = "t", key = "id", create = true }'
       for i, lines in ipairs {
@@ -133,7 +135,8 @@ describe("a destination that applies change records by key", function()
   for _, where in ipairs {
     "_table == 'a' and v == 1", "if(_table == 'a', v == 1, false)", "v == 1 and tenant == 1",
   } do
-    it("does not receive the delete of another table's or tenant's row with the filter " .. where, function()
+    it("does not apply the delete of another table's or tenant's row with the same ID, "
+      .. "given the filter " .. where, function()
       local result <const> = apply('{"_op":"insert","_table":"a","tenant":1,"id":1,"v":1}\n'
         .. '{"_op":"delete","_table":"b","tenant":2,"id":1}\n',
         ('{ "filter", where = %q }, { "sqlite", path = "o.db", table = "t", key = "id", create = true }'):format(where))
@@ -142,12 +145,12 @@ describe("a destination that applies change records by key", function()
     end)
   end
 
-  it("is required for a filter to pass a delete that lacks the filtered column, unlike stdout", function()
+  it("filters out a delete that lacks the filtered column if the destination, such as stdout, has no key", function()
     local result <const> = apply('{"_op":"delete","id":1}\n', '{ "filter", where = "v == 1" }, { "stdout" }')
     assert.same({ 0, "" }, { result.status, result.out })
   end)
 
-  it("retains its stored position when one of its input steps changes from trim to hash", function()
+  it("does not repeat records if a step in one of a destination's two inputs is changed from trim to hash", function()
     for _, kind in ipairs { "trim", "hash" } do
       local result <const> = apply('{"a":"1"}\n', ([[{ "trim" }, { %q, name = "x", fields = { "a" } },
         { "stdout", after = { "x", "file" } }]]):format(kind))
@@ -155,7 +158,7 @@ describe("a destination that applies change records by key", function()
     end
   end)
 
-  it("is not required for the mask step to mask the old key in _old too", function()
+  it("with a mask step also masks the previous key (_old) of a change record", function()
     local result <const> = apply(CHANGES, '{ "mask", fields = { "name" } }, { "stdout" }')
     assert.matches('"_old":{"name":"%*+"}', result.out)
   end)
@@ -165,7 +168,7 @@ describe("a destination that applies change records by key", function()
     ["omits the unchanged columns"] = '{"_op":"update","name":"a","_unchanged":["content"]}\n',
     ["without the key field name"] = '{"_op":"delete","id":1}\n',
   } do
-    it("fails on a change that it cannot apply, with the error: " .. reason, function()
+    it("fails on a change record that a key-value destination cannot apply, with the error: " .. reason, function()
       for _, destination in ipairs {
         '{ "documents", path = "out" }', '{ "septum", septum = "items", key = "name" }',
         '{ "elasticsearch", url = "http://127.0.0.1:1", index = "items", id_field = "name" }',

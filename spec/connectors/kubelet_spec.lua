@@ -98,13 +98,13 @@ describe("the kubelet source", function()
     end
   end
 
-  it("delivers a line that spans a rotation once, after a restart from any stored positions", function()
+  it("delivers a line that spans a rotation once, wherever the source is restarted", function()
     assert_joined_from_any_batch({
       cri("stdout", "first") .. fragment("stdout", "order 7"), cri("stdout", " paid") .. cri("stdout", "last"),
     }, { "first", "order 7 paid", "last" })
   end)
 
-  it("delivers a line that spans several rotations once, after a restart from any stored positions", function()
+  it("delivers a line that spans several rotations once, wherever the source is restarted", function()
     assert_joined_from_any_batch({
       cri("stdout", "first") .. fragment("stdout", "order 7"), fragment("stdout", " was"),
       cri("stderr", "slow") .. fragment("stderr", "very"),

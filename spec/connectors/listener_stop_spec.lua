@@ -25,7 +25,7 @@ describe("during a graceful shutdown on SIGTERM,", function()
   end
 
   for name, step in pairs(SOURCES) do
-    it(name .. " stores the data of connections in the accept queue, whether open or closed", function()
+    it(name .. " stores the data of connections not yet accepted, even if the client has closed them", function()
       local source <close> = listening.start(step)
       helper.pause(source.process)
       local open <close> = connect(source)

@@ -311,7 +311,7 @@ describe("the log destination", function()
     assert.same({ { 1 } }, sent())
   end)
 
-  it("rejects an invalid option with an error that names the option", function()
+  it("(loki, otlp or elasticsearch) rejects an invalid option with an error that names the option", function()
     for options, message in pairs {
       ['"loki", label_fields = { "k8s.app" }'] = 'as in label_fields = { app = "k8s.app" }',
       ['"loki", labels = { "host" }'] = "from the records, use the option label_fields",
@@ -326,7 +326,8 @@ describe("the log destination", function()
     end
   end)
 
-  it("parses timestamps to the nanosecond, and rejects ambiguous or out-of-range values", function()
+  it("(loki, otlp or elasticsearch) parses timestamps to the nanosecond, "
+    .. "and rejects ambiguous or out-of-range values", function()
     for _, value in ipairs {
       "2024-05-01T10:00:00.25Z", "2024-05-01 10:00:00,250", "2024-05-01T04:30:00.2500000009-05:30", "1714557600.25",
       "1714557600250", "1714557600250000", "1714557600250000000",

@@ -125,7 +125,7 @@ describe("the file source", function()
     CRI = { pods.cri("stdout", "aé", 2) .. pods.cri("stdout", "\tat a.b(C)"), { "aé\n\tat a.b(C)" } },
     Docker = { pods.docker("stderr", 'é"b', 2) .. pods.docker("stderr", "\tat a.b(C)\r"), { 'é"b\n\tat a.b(C)' } },
   } do
-    it(("joins %s input that is split at any byte, with or without a restart there"):format(name), function()
+    it(("joins a multi-line event (%s) whose write pauses at any byte, also across a restart"):format(name), function()
       local text <const>, is_plain <const> = case[1], name == "plain lines"
       for at = 1, #text do
         helper.write(path, text:sub(1, at))
@@ -156,7 +156,8 @@ describe("the file source", function()
     assert.same({ "1" .. ("\n a"):rep(6) }, reader:field "line")
   end)
 
-  it("gives multi-line events distinct dead-letter keys, and the number of their first line", function()
+  it("gives each multi-line event its own key in the dead-letter queue, "
+    .. "and the line number of its first line", function()
     append "1\n a\n2\n"
     local reader <const> = new_reader { multiline_start = "^\\d", multiline_timeout = 0.05 }:open()
     local keys <const>, numbers <const>, from = {}, {}, {}

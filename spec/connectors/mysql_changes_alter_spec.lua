@@ -47,7 +47,7 @@ describe("an ALTER TABLE that the mysql-changes source reads from the binary log
     end
   end)
 
-  it("triggers a new copy for more clauses if strict SQL mode is off", function()
+  it("triggers a new copy of the table if it can silently change values because strict SQL mode is off", function()
     for _, clauses in ipairs { "modify m decimal(5, 2) not null", "modify b text", "convert to charset ascii" } do
       assert.is_true(needs_copy(clauses, {}), clauses)
     end

@@ -47,7 +47,8 @@ changes.each_engine(BUSTED, "cascading deletes and updates that mysql-changes re
     for _, sql in ipairs { ... } do assert.same(created.everywhere(source:ask(sql)), copies:ask(sql), sql) end
   end
 
-  it("are replayed through several levels, composite keys and keyless tables, from an excluded parent", function()
+  it("are replayed through several levels, composite keys and keyless tables, "
+    .. "even if the top parent table is not replicated", function()
     sync(([[create table x (id bigint unsigned primary key);
       create table b (x bigint unsigned, n int, primary key (x, n), foreign key (x) references x (id) %s);
       create table c (id int primary key, x bigint unsigned, n int, foreign key (x, n) references b (x, n) %s);
@@ -129,7 +130,8 @@ changes.each_engine(BUSTED, "cascading deletes and updates that mysql-changes re
     insert into p values ('e'), ('f'); insert into c (id, k) values (1, 'É '), (2, 'e'), (3, 'F')]]):format(BOTH)
   local COLLATED_CHANGES <const> = "delete from p where k = 'e'; update p set k = 'g'"
 
-  it("match text keys in the source's collation in a MySQL destination, with or without a foreign key", function()
+  it("compare text keys by the source's collation in a MySQL destination, "
+    .. "with or without a foreign key there", function()
     source:ask(COLLATED)
     local dumped <const> = get_mysql():fresh "dumped"
     dumped:ask(source:dump_schema())
@@ -143,7 +145,8 @@ changes.each_engine(BUSTED, "cascading deletes and updates that mysql-changes re
     end
   end)
 
-  it("get an index on the staging table while a user-created table is being copied again", function()
+  it("get their supporting index on the temporary table, not on the user's table, "
+    .. "while that table is copied again", function()
     copies.sqlite:ask "create table c (id integer primary key, p int)"
     local destination <const> = assert(connector.destination("sqlite", { path = copies.folder .. "/copy.db" }))
     finally(function() destination:close() end)
@@ -244,7 +247,7 @@ changes.each_engine(BUSTED, "cascading deletes and updates that mysql-changes re
     end)
   end
 
-  it("do not prevent the copy after an ALTER TABLE from finishing, even if deletes keep arriving", function()
+  it("do not keep the table copy that an ALTER TABLE triggers from finishing, even if deletes keep arriving", function()
     local database <const> = get_mysql():fresh()
     database:ask [[create table p (id int primary key); insert into p select seq from seq_1_to_300;
       create table t (id int primary key, p int, foreign key (p) references p (id) on delete set null);
@@ -263,7 +266,8 @@ changes.each_engine(BUSTED, "cascading deletes and updates that mysql-changes re
       copy_under_writes(database, nil, "delete from z where id in (#, 201 - #)", "w", "y", "z"))
   end)
 
-  it("use lower() only for collations that equate ASCII characters by letter case and nothing else", function()
+  it("compare keys with lower() only for collations that ignore the case of ASCII letters "
+    .. "and no other ASCII difference", function()
     local checks <const> = {}
     for name in source:ask [[select full_collation_name from information_schema.collation_character_set_applicability
         ]]:gmatch "%S+" do
@@ -303,7 +307,8 @@ changes.each_engine(BUSTED, "cascading deletes and updates that mysql-changes re
     ["non-ASCII parent"] = "set foreign_key_checks = 0; update p set k = 'é' where k = 'e'; set foreign_key_checks = 1",
   } do
     for _, is_same_run in ipairs(title == "trailing space" and { true, false } or { true }) do
-      it(("trigger a new copy after a %s in %s run"):format(title, is_same_run and "the same" or "an earlier"),
+      it(("trigger a new table copy if a text key is unsafe to compare (%s, "
+        .. "written in %s run)"):format(title, is_same_run and "the same" or "an earlier"),
         function()
           sync(TEXT_KEYS)
           if is_same_run then source:ask(sql) else assert.equal("", sync(sql)) end
@@ -338,7 +343,8 @@ changes.each_engine(BUSTED, "cascading deletes and updates that mysql-changes re
     assert.matches("drop the workflow's index", finished.out .. finished.err)
   end)
 
-  it("trigger a new copy for text keys that no copy has checked, but not after a resync", function()
+  it("on text keys trigger a new table copy only if no earlier copy has checked that the keys are "
+    .. "safe to compare", function()
     source:ask(TEXT_KEYS)
     local reader <close> = changes.new(source, { tables = { "c" } })
     reader.context.linked = function() return { { kind = "sqlite", options = { changes = true }, after = {} } } end
@@ -366,7 +372,7 @@ changes.each_engine(BUSTED, "cascading deletes and updates that mysql-changes re
     assert.equal("2|t", copies.postgres:ask "select id, k = md5('3')::uuid from c")
   end)
 
-  it("trigger a new copy of the tables in which the destinations cannot replay them", function()
+  it("trigger a new copy of each table for which a destination cannot replay the cascade", function()
     sync(COLLATED .. ([[; create table a (id int primary key); insert into a values (1), (2);
       create table x (id int primary key, foreign key (id) references a (id) %s); insert into x select * from a;
       create table y (id int primary key, foreign key (id) references x (id) %s); insert into y select * from a]])

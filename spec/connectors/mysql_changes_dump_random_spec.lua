@@ -74,9 +74,11 @@ local MIGRATIONS <const> = {
 
 local BUSTED <const> = { describe = describe, pending = pending, setup = setup, teardown = teardown }
 
-changes.each_engine(BUSTED, "mysql-changes to a dumped schema, with random changes and kills", function(get_server)
+changes.each_engine(BUSTED, "replication to SQLite and to a mysqldump schema, "
+  .. "with random changes and kills", function(get_server)
   for seed = SEED, SEED + ROUNDS - 1 do
-    it(("makes both destinations equal the source, with only the necessary copies (seed %d)"):format(seed), function()
+    it(("makes both destinations equal the source, "
+      .. "and copies tables again only if necessary (seed %d)"):format(seed), function()
       math.randomseed(seed)
       local source <const>, dumped <const> = get_server():fresh(), get_server():fresh "dumped"
       local folder <const>, queries <const>, client <const> = helper.new_folder(), {}, changes.new(source)

@@ -125,7 +125,7 @@ local BUSTED <const> = { describe = describe, pending = pending, setup = setup, 
 changes.each_engine(BUSTED, "mysql-changes with random changes and interruptions", function(get_server)
   for run_number = 0, 2 * ROUNDS - 1 do
     local seed <const>, repeats_actions <const> = SEED + run_number // 2, run_number % 2 == 1
-    it(("makes both destinations equal the source, replicating cascades as %s (seed %d)"):format(
+    it(("makes both destinations equal the source, with cascades sent as %s (seed %d)"):format(
         repeats_actions and "records" or "copies", seed), function()
       math.randomseed(seed)
       local server <const>, edges <const> = get_server():fresh(), { new_edge(), new_edge() }

@@ -151,7 +151,7 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
     expect_equal "t"
   end)
 
-  it("skips the changes from before a resync, even after a restart, and delivers later changes", function()
+  it("skips the changes from before a resync (full copy), even after a restart, and delivers later changes", function()
     start "create table t (id int primary key)"
     assert(source:run())
     server:ask "insert into t values (1), (2); delete from t where id = 1"
@@ -380,7 +380,8 @@ changes.each_engine(BUSTED, "mysql-changes", function(get_server, engine)
   end)
 
   for _, rotation in ipairs(engine == "mariadb" and { "do 0", "flush binary logs" } or {}) do
-    it("reports lost changes if the new primary had local writes as a replica, and then ran: " .. rotation, function()
+    it("reports lost changes after a failover to a replica that had its own writes and then "
+      .. "ran the SQL: " .. rotation, function()
       start("reset master; " .. SIMPLE)
       local replica <close> = mysql.start_with_binlog(engine, 2)
       replicate(replica)

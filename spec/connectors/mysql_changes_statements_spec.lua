@@ -66,7 +66,7 @@ changes.each_engine(BUSTED, "SQL statements in the binary log that mysql-changes
   for _, is_late in ipairs { false, true } do
     local timing <const> = is_late and "much later" or "one by one"
 
-    it("cause no records if they change no row, when read " .. timing, function()
+    it("produce no records if they change no row, when they are read " .. timing, function()
       start(SCHEMA)
       for _, sql in ipairs(is_late and { table.concat(HARMLESS, "; ") } or HARMLESS) do
         server:ask(sql)
@@ -90,7 +90,7 @@ changes.each_engine(BUSTED, "SQL statements in the binary log that mysql-changes
     end
   end
 
-  it("trigger a new copy if they add a primary key, and the earlier changes are skipped", function()
+  it("trigger a new table copy if they add a primary key, and the table's earlier changes are skipped", function()
     start "create table t (a int); insert into t values (1)"
     server:ask "insert into t values (2); alter table t add id int auto_increment primary key"
     assert(source:open())
@@ -101,7 +101,7 @@ changes.each_engine(BUSTED, "SQL statements in the binary log that mysql-changes
     assert.equal("", source.replica:differences(server, "t"))
   end)
 
-  it("do not cancel a requested resync if they create or recreate the table", function()
+  it("do not cancel a requested resync (full copy) of a table if they create or recreate that table", function()
     local create <const> = "create table u (id int primary key)"
     for _, is_recreated in ipairs { false, true } do
       start(is_recreated and create or SCHEMA)
@@ -114,7 +114,7 @@ changes.each_engine(BUSTED, "SQL statements in the binary log that mysql-changes
     end
   end)
 
-  it("are accepted in statement format if they only read a replicated table", function()
+  it("are accepted with binlog_format = STATEMENT if they only read a replicated table", function()
     start(SCHEMA .. [[; create table _sums (n int, crc text); create table _audited (n int);
       create trigger audit after insert on _audited for each row delete from t;
       drop database if exists percona; create database percona; create table percona.checksums like _sums]])

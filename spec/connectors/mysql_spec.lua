@@ -35,7 +35,8 @@ describe("the mysql connector", function()
     return destination, message, code
   end
 
-  it("stores the workflow's `home` identifier unchanged if it has backslashes and quotes", function()
+  it("stores the name of the workflow's checkpoint (the option `home`) unchanged if it has "
+    .. "backslashes and quotes", function()
     server:fresh():ask "create table t (id int)"
     assert(open { table = "t", home = [[C:\new's\]] })
     assert.equal("433A5C6E657727735C", server:ask "select distinct hex(home) from mycorrizal_positions")

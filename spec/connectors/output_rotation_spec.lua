@@ -107,7 +107,7 @@ describe("an output file that another program rotates or deletes", function()
       assert.same({ "n\n1\n", "n\n2\n" }, texts "out.csv")
     end)
 
-    it("retains its uncommitted records in the rotated file after a commit and a restart: " .. mode, function()
+    it("does not lose records written between a commit and the rotation, after a restart: " .. mode, function()
       local output <const> = open { path = "out.csv" }
       assert(output:write { { n = 1 } })
       commit(output)

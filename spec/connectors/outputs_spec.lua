@@ -87,7 +87,8 @@ describe("a workflow's output file", function()
     end
   end)
 
-  it("is still written as JSON Lines after a restart from an old position that records no layout", function()
+  it("is still written as JSON Lines after a restart from an older checkpoint that does not "
+    .. "record the format", function()
     local place <const> = write({ path = "a.csv", format = "jsonl", whole = true }, '{"a":1}\n')
     place.layout, place.path = nil, nil
     write({ path = "a.csv", whole = true }, '{"a":2}\n', place)
@@ -112,7 +113,8 @@ describe("a workflow's output file", function()
       assert.equal("./out/%2E.%2Fup/x.jsonl\n./out/a*/x.jsonl\n", shell "find . -name x.jsonl | LC_ALL=C sort")
     end)
 
-    it("gets its format from the template, and only the records whose file conflicts with it fail", function()
+    it("gets its format from the template, "
+      .. "and a record fails if its path names another format or an unusable file", function()
       shell "mkdir out && mkfifo out/pipe && echo '[{}]' > out/list"
       local records <const>, rows <const> = {}, {}
       for i, k in ipairs { "a", "c.parquet", "c.xlsx", "c.csv", "c.gz", "pipe", "list", "z.org" } do
@@ -129,7 +131,7 @@ describe("a workflow's output file", function()
       assert.matches("cannot write the format", (select(2, open { path = "{k}.orc", template = true })))
     end)
 
-    it("is closed when max_open is exceeded, and still loses its uncommitted records after a crash", function()
+    it("is closed when max_open is exceeded, and is still rolled back to its last commit after a crash", function()
       local output <const> = assert(open(OPTIONS))
       assert(output:write { { k = "a" }, { k = "b" }, { k = "c" } })
       local place <const> = commit(output)
@@ -148,7 +150,8 @@ describe("a workflow's output file", function()
     end)
   end)
 
-  it("in the documents destination fails if its name is unusable, and the other files are written", function()
+  it("is rejected by the documents destination if its name is unusable, "
+    .. "and the other files are still written", function()
     local output <const> = assert(connector.destination("documents", { path = "docs" }, { base = folder }))
     local records <const> = {}
     for i, name in ipairs { "a", "a/b", ("n"):rep(256), "d/e", "d", ("n"):rep(255) } do

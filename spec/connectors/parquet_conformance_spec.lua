@@ -97,7 +97,7 @@ describe("Parquet", function()
     local it_in_full <const> = os.getenv "PARQUET_FULL" and it
       or function(name) pending(name .. " (only in scripts/interop databases)") end
 
-    it_in_full("pass the conformance suite of sources", function()
+    it_in_full("pass the source conformance suite", function()
       check(conformance.source(function()
         local folder <const> = new_folder()
         local prefix <const> = count .. "/"
@@ -111,7 +111,7 @@ describe("Parquet", function()
       end))
     end)
 
-    it_in_full("pass the conformance suite of destinations", function()
+    it_in_full("pass the destination conformance suite", function()
       check(conformance.destination(function()
         local folder <const> = new_folder()
         local prefix <const> = count .. "/"

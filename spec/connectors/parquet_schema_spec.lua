@@ -56,7 +56,8 @@ describe("the Parquet files of one destination", function()
   end)
 
   for first, types in pairs { ["1"] = "INT64 .* DOUBLE", null = "STRING .* DOUBLE" } do
-    it(("make the workflow fail if 0.5 follows %s in a column, until its type is changed"):format(first), function()
+    it(("make the workflow fail if a column that held only %s receives 0.5, "
+      .. "until the user changes its type"):format(first), function()
       input(('{"k":"a","x":%s}\n'):format(first))
       once.succeed(folder, steps())
       input '{"k":"b","x":0.5}\n'
@@ -101,7 +102,8 @@ describe("the Parquet files of one destination", function()
   end)
 
   for value, stored in pairs { ["04:00:00+01:00"] = "03:00:00", ["05:00:00"] = "05:00:00" } do
-    it(("accept the time %s in a declared timestamp that had only NULLs"):format(value), function()
+    it(("accept the time %s in a column that is declared as a timestamp and has "
+      .. "held only NULLs"):format(value), function()
       local workflow <const> = steps() .. ', schema = { at = "timestamp", ["o.at"] = "timestamp" }'
       input '{"k":"a","at":null,"o":{"at":null}}\n'
       once.succeed(folder, workflow)
@@ -180,7 +182,8 @@ describe("the Parquet files of one destination", function()
     assert.equal("-; -", column("own", "b/*/*/*.parquet"))
   end)
 
-  it("have a separate schema per directory if a string field holds the date, and warn if types differ", function()
+  it("have a separate schema per directory if the directory is named by a date in a string field, "
+    .. "with a warning if types differ", function()
     local logs <const> = {}
     for day, fields in ipairs { '"x":1,"own":1', '"x":2', '"x":0.5', '"x":"a"' } do
       input(('{"day":"2026-01-0%d",%s}\n'):format(day, fields))
@@ -204,7 +207,8 @@ describe("the Parquet files of one destination", function()
     end)
   end
 
-  it("have cached schemas for a limited number of directories, and the others are read from disk", function()
+  it("have their schemas cached for a limited number of directories, "
+    .. "and the other schemas are read from disk", function()
     local series <const> = parquet_spool.series({ path = "{k}/x.parquet", template = true, schema_changes = "add" }, {})
     local batch <const>, encoders <const> = record.engine():rows { { x = 1 } }, {}
     for i = 1, 300 do
@@ -232,7 +236,7 @@ describe("the Parquet files of one destination", function()
     assert.equal("double 0.5,1.0", column "x")
   end)
 
-  it("include an unfinished spool file that an earlier release wrote", function()
+  it("are also created from an unfinished temporary (spool) file that an earlier release wrote", function()
     local declaration <const> = (">BBBBs4I4"):rep(2):pack(25, 0, 0, 0, "", 1, 3, 0, 0, 0, "x", 0)
     local path <const> = helper.write(folder .. "/old.parquet", ("<c1s4"):rep(3):pack(
       "H", "mycorrizal parquet spool 1", "D", declaration, "R", ("<s4Bs4"):rep(2):pack("x", 4, "7", "y", 6, "text")))
@@ -261,7 +265,7 @@ describe("the Parquet files of one destination", function()
     assert.matches("cannot check whether existing", select(2, once.succeed(folder, steps())))
   end)
 
-  it("cause no warning about a missing finished file after a restart without new records", function()
+  it("are not wrongly reported as missing after a restart without new records", function()
     assert(uv.fs_mkdir(folder .. "/own", 493))
     local context <const> = { folder = folder .. "/own", base = folder, log = function(_, text) error(text) end }
     for run = 1, 3 do

@@ -45,7 +45,7 @@ describe("the postgres connector behind PgBouncer", function()
       pool:ask "insert into t values (2)"
     end)
 
-    it("applies changes, and isolates a rejected row without a retry, with " .. name, function()
+    it("applies changes, and fails only a rejected row without retrying the batch, with " .. name, function()
       local pool <close> = pgbouncer.start(server, settings)
       local before <const> = pool:ask(SESSION_STATE)
       server:ask "alter table copy add check (id < 10)"

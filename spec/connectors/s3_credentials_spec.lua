@@ -172,7 +172,8 @@ describe("the AWS credentials for S3", function()
     assert.same({}, assert(client:list_objects ""))
   end)
 
-  it("must be permanent keys with signature=v2, whose requests are also retried after transient errors", function()
+  it("must be permanent keys if signature=v2 is set, "
+    .. "and requests with that signature are retried after transient errors", function()
     local function list()
       return helper.run { "backup", "list", "--store", "s3://old/p?signature=v2&single_writer=yes&path_style=yes" }.err
     end

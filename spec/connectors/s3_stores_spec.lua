@@ -49,10 +49,13 @@ describe("an object in an S3-compatible store", function()
     return #ids, table.concat(failures, "\n"), table.concat(warnings, "\n")
   end
 
+  -- A "decoded" or "transcoded" object is served decompressed. An "unconditional" store ignores If-Match, and an
+  -- "unranged" store ignores Range. With "other-etag", the response has a different ETag than the listing.
   for _, quirk in ipairs {
     "transcoded", "decoded", "decoded unconditional", "decoded unranged", "unranged", "other-etag",
   } do
-    it("is read completely even if the store's response is " .. quirk, function()
+    it("is read completely even if the store decompresses it, "
+      .. "ignores request headers or returns another ETag: " .. quirk, function()
       for _, count in ipairs { 1, LARGE } do
         assert.same({ count, "", "" }, { read { text = lines(count), quirk = quirk, gzip = quirk:find "coded" } })
       end
@@ -61,14 +64,14 @@ describe("an object in an S3-compatible store", function()
 
   for _, quirk in ipairs { "deleted", "overwritten", "overwritten unconditional" } do
     local cause <const> = "a.jsonl was " .. quirk:match "%a+"
-    it("is skipped with a warning if it was " .. quirk .. " after the listing", function()
+    it("is skipped with a warning if it changes between the listing and the download: " .. quirk, function()
       for _, object in ipairs { { text = lines(1) }, { text = lines(LARGE), gzip = true } } do
         object.quirk = quirk
         assert.same({ 0, "", cause .. " before it could be read" }, { read(object) })
       end
     end)
 
-    it("becomes a failed record if it is " .. quirk .. " while it is being read", function()
+    it("becomes a failed record if it changes while it is being read: " .. quirk, function()
       for _, gzip in ipairs { false, true } do
         local _, failures = read { text = lines(LARGE), gzip = gzip, quirk = quirk, after = 2 << 20 }
         assert.matches(cause, failures)
@@ -88,7 +91,8 @@ describe("an object in an S3-compatible store", function()
     assert.equal(LARGE, (read { text = lines(LARGE), quirk = "transcoded", gzip = true }))
   end)
 
-  it("is completed early, before its multipart upload exceeds the number of parts that S3 accepts", function()
+  it("is finished early by the s3 destination, "
+    .. "so that its multipart upload stays within S3's limit on parts", function()
     local engine <const>, limit <const> = record.engine(), upload.OBJECT_BYTES_MAX
     local handle <const> = assert(destination.open({
       url = "s3://b?endpoint=" .. mock.url, access_key = "key", secret_key = "secret", path = "{part}.jsonl",

@@ -77,7 +77,7 @@ describe("column types", function()
   end)
 
   for step, program in pairs { ["function(r) r.x = 1 end"] = "Lua", ['{ "exec", command = { "cat" } }'] = "exec" } do
-    it("are preserved for unmodified columns by a step that uses " .. program, function()
+    it("are preserved for the columns that a step does not modify, if the step uses " .. program, function()
       parquet.python(folder, [[
         import datetime, decimal
         pq.write_table(pa.table({"i": pa.array([1, 2], pa.int32()), "none": pa.array([None, None], pa.int16()),
@@ -109,7 +109,8 @@ describe("column types", function()
       parquet_types())
   end)
 
-  it("in Parquet hold the long values of a PostgreSQL numeric that has no precision", function()
+  it("in Parquet are wide enough for the long values of a PostgreSQL numeric column without a "
+    .. "declared precision", function()
     local whole <const>, fraction <const> = ("9"):rep(25), "0." .. ("9"):rep(30)
     pg:ask(("create table g as select 1 id, %s::numeric a, %s::numeric b"):format(whole, fraction))
     run('{ "postgres", url = %q, table = "g", key = { "id" } }, { "file", path = "out.parquet" }', pg.url)
@@ -125,7 +126,7 @@ describe("column types", function()
       { "file", path = "in.csv" }, { "exec", command = { "python3", "step.py" } }, { "stdout" }]]))
   end)
 
-  it("date and timestamp are preserved in a round trip through an xlsx file", function()
+  it("are preserved for dates and timestamps in a round trip through an xlsx file", function()
     helper.write(folder .. "/in.jsonl", '{"day":"2026-03-01","at":"2026-03-01T00:00:00"}\n')
     run [[{ "file", path = "in.jsonl" }, { "file", path = "in.xlsx" }]]
     assert.equal('{"day":"2026-03-01","at":"2026-03-01T00:00:00"}\n',
@@ -133,7 +134,7 @@ describe("column types", function()
     assert.equal("day date32[day], at timestamp[us]", parquet_types())
   end)
 
-  it("prevent a step from formatting binary values into invalid UTF-8 text", function()
+  it("that mark a column as binary make a step fail instead of formatting its bytes as invalid UTF-8 text", function()
     for _, step in ipairs { '"format", fields = { s = "{b}" }', [["compute", fields = { s = "concat(b, 'x')" }]] } do
       local steps <const> = [[{ "postgres", url = %q, query = "select 1 id, decode('ff', 'hex') b", key = { "id" } },
         { %s }, { "stdout" }]]
@@ -181,14 +182,15 @@ describe("column types", function()
     assert.matches("code day late 2026%-03%-01 46082", sheet)
   end)
 
-  it("that declare text turn off CSV type inference, unless a step overwrites the field", function()
+  it("that declare a CSV column as text turn off its type inference, unless a step overwrites the field", function()
     helper.write(folder .. "/in.csv", "code;ref;price\n1.250;25/12/2024;2,5\n")
     assert.equal('{"code":"1.250","name":"25/12/2024","price":"5.0"}\n', (run [[
       schema = { code = "text", name = "text", price = "text" }, { "file", path = "in.csv" }, function() end,
       { "rename", fields = { ref = "name" } }, { "compute", fields = { price = "price * 2" } }, { "stdout" }]]))
   end)
 
-  it("that declare a number reject the ambiguous xlsx text 1.250, unless `decimal` is set", function()
+  it("that declare a column as a number reject the ambiguous xlsx text 1.250, "
+    .. "unless the separator (`decimal`) is set", function()
     helper.write(folder .. "/in.jsonl", '{"kg":"1.250"}\n')
     run [[{ "file", path = "in.jsonl" }, { "file", path = "in.xlsx" }]]
     local steps <const> = [[schema = { kg = "number" }, { "file", path = "in.xlsx", %s }, { "stdout" }]]

@@ -179,7 +179,7 @@ describe("the durable input buffer of a listening source", function()
     side.close(handle)
   end)
 
-  it("logs the number of records that were dropped before they reached it", function()
+  it("logs how many records were dropped before they reached the buffer", function()
     local said = {}
     local handle = open(new_context {
       log = function(level, sentence)

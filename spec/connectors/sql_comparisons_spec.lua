@@ -43,7 +43,7 @@ local CONDITIONS <const> = {
   { "ID = 1", "pms", warns = "pms", of = "spelled id" },
 }
 
-describe("a filter step on a SQL source", function()
+describe("a workflow with a SQL source", function()
   local why_not <const> = postgres.why_not() or mysql.why_not_engine "mariadb"
   if why_not then return pending(why_not) end
   local postgres_server, mysql_server, from, to
@@ -122,11 +122,12 @@ describe("a filter step on a SQL source", function()
 
   for _, engine in ipairs { "postgres", "mysql", "sqlite" } do
     for _, kind in ipairs { "with changes", "polled", engine == "postgres" and "without a key" or nil } do
-      it(("selects the same rows as %s, or warns (%s)"):format(engine, kind), function() compare(engine, kind) end)
+      it(("filters the same rows as a WHERE clause in %s, "
+        .. "or warns of the difference (source: %s)"):format(engine, kind), function() compare(engine, kind) end)
     end
   end
 
-  it("deletes the replica's row if its space-padded char(n) key no longer matches", function()
+  it("deletes the replica's row if its space-padded char(n) key no longer matches the filter", function()
     from.postgres:ask "create table items (code char(5) primary key); insert into items values ('ab'), ('cd')"
     local steps <const> = source_step "postgres" .. [[, { "rename", fields = { code = "id" } },
       { "filter", where = "id in ('ab', 'cd')" }, { "sqlite", path = "copy.db", key = "id", create = true }]]
@@ -136,7 +137,7 @@ describe("a filter step on a SQL source", function()
     assert.equal("cd", to.sqlite:ask "select trim(id) from items")
   end)
 
-  it("ignores the padding of a char(n) value when a failed record is retried", function()
+  it("ignores the padding of a char(n) value in a filter when a failed record is retried", function()
     from.postgres:ask "create table items (id int primary key, code char(5)); insert into items values (1, 'ab')"
     local steps <const> = source_step("postgres", true):gsub("}$", ", by = 'id', margin = '1ms' }")
       .. [[, { "compute", fields = { n = "1 / %d" } }, { "filter", where = "code = 'ab'" }, { "stdout" }]]
@@ -148,7 +149,8 @@ describe("a filter step on a SQL source", function()
     assert.matches('"id":1', (workflow.succeed(to.folder, steps:format(1))))
   end)
 
-  it("is not required for `workflow verify` to skip the columns that a destination ignores", function()
+  it("passes `workflow verify` if the destination ignores a source column, "
+    .. "but not if another column differs", function()
     from.postgres:ask "create table items (id int primary key, n int, more text); insert into items values (1, 1, 'x')"
     to.sqlite:ask "create table items (id int primary key, n int)"
     workflow.succeed(to.folder, source_step "postgres" .. ", { 'sqlite', path = 'copy.db', columns = 'ignore' }")
@@ -157,7 +159,8 @@ describe("a filter step on a SQL source", function()
     assert.matches("1 changed", command("verify").out)
   end)
 
-  it("gets a warning from `workflow check` if MySQL would compare its text case-insensitively", function()
+  it("gets a warning from `workflow check` if a filter compares text that MySQL would compare "
+    .. "case-insensitively", function()
     for where, warns in pairs { ["v = 'paid'"] = true, ["lower(v) = 'paid' and _op != 'delete'"] = false } do
       helper.write(to.folder .. "/flow.lua", ("return { %s, { 'filter', where = %q }, { 'stdout' } }"):format(
         source_step "mysql", where))
@@ -166,7 +169,8 @@ describe("a filter step on a SQL source", function()
   end)
 
   for _, engine in ipairs { "postgres", "mysql", "sqlite" } do
-    it(("can use a generated column of %s, or fails if the source omits it"):format(engine), function()
+    it(("can filter by a generated column of %s, "
+      .. "or fails if the source does not send that column"):format(engine), function()
       from[engine]:ask [[create table items (id int primary key, n int, g int generated always as (n * 2) stored);
         insert into items (id, n) values (1, 1), (2, 20)]]
       to.sqlite:ask "create table items (id int primary key)"

@@ -65,7 +65,8 @@ describe("destination tables that a workflow creates (create = true)", function(
       alter table late add n serial; insert into late values (2, 8)]],
   }
   for how, sql in pairs(SERIALS) do
-    it(("generate no value for a serial column that %s an older change"):format(how), function()
+    it(("do not invent a value for a serial column that %s a change made before it "
+      .. "became serial"):format(how), function()
       copies:sync(step)
       source:ask(sql)
       local log <const> = copies:sync(step)
@@ -139,7 +140,7 @@ describe("destination tables that a workflow creates (create = true)", function(
     end)
 
     for what, sql in pairs { ["no change"] = "", ["an insert"] = "insert into t values (2, 2);" } do
-      it(("are copied again after the key column is renamed, with %s pending"):format(what), function()
+      it(("are copied again after the key column is renamed, with %s still unread"):format(what), function()
         source:ask "create table t (old int primary key, v int); insert into t values (1, 1)"
         workflow.succeed(copies.folder, steps)
         source:ask(sql .. "alter table t rename old to id")
@@ -173,7 +174,7 @@ describe("destination tables that a workflow creates (create = true)", function(
       ["has another type"] = { DOUBLE, "alter v type numeric(4,1)" },
       ["replaces an ordinary column"] = { "int", "drop v, add v " .. DOUBLE },
     } do
-      it(("fail until a resync if a generated column %s"):format(what), function()
+      it(("fail until they are copied again if a generated column of the source now %s"):format(what), function()
         source:ask(("create table t (id int primary key, v %s, q int); insert into t (id, q) values (1, 5)"):format(
           case[1]))
         workflow.succeed(copies.folder, steps)

@@ -107,7 +107,8 @@ describe("destination tables that are created from a PostgreSQL source", functio
     check()
   end)
 
-  it("are altered when the source adds, widens or makes nullable a column, and new tables are created", function()
+  it("are altered when a source column is added, widened or made nullable, "
+    .. "and new source tables are created too", function()
     sync [[create type size as enum ('s', 'l');
       create table items (id int primary key, name varchar(3) not null, n int2, price numeric(4,1), size size,
         code int);
@@ -128,7 +129,7 @@ describe("destination tables that are created from a PostgreSQL source", functio
       copies.sqlite:ask "select name from sqlite_schema where tbl_name = 'items' and type = 'index'")
   end)
 
-  it("drop a NOT NULL constraint if they receive NULLs that were written before it was added", function()
+  it("drop a NOT NULL constraint if they receive NULLs from before the source had that constraint", function()
     source:ask [[create table notes (id int primary key, body text, author text not null);
       create table events (n int); alter table events replica identity full]]
     local steps <const> = copies:steps(changes())

@@ -62,7 +62,8 @@ describe("destination tables that a workflow creates (create = true)", function(
     assert.matches(text, process.err)
   end
 
-  it("apply updates and deletes by floating-point keys, as do existing MySQL tables", function()
+  it("apply updates and deletes to rows with floating-point keys, "
+    .. "and so do MySQL tables that the user created", function()
     copies.mysql:ask [[create table own (k float primary key, n int);
       create table fixed (k float(7,2), d double(9,2), n int, primary key (k, d))]]
     sync [[create table reals (k real primary key, n int); create table own (like reals including all);
@@ -79,7 +80,8 @@ describe("destination tables that a workflow creates (create = true)", function(
     verify()
   end)
 
-  it("retain their values, and still match keyless rows, after a column is widened to text for NaN", function()
+  it("retain their values when a column becomes text to store NaN, "
+    .. "and rows without a key can still be updated and deleted", function()
     sync [[create table readings (n int, r real, d float8, exact numeric, at timestamptz, doc jsonb);
       insert into readings values (1, 1234567.9, 1e20, 1.50, '2020-01-01 10:00Z', '{"a": 1.0}'),
         (2, 51.507351, 0.1, 100, '2020-01-01 10:00:00.25Z', '"1"'), (3, 3.4028235e38, 1e-7, 0, null, '1'),

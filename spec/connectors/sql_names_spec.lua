@@ -88,7 +88,7 @@ describe("the SQL connectors", function()
     assert.equal("1|truncate|\n2|delete|other", sqlite("copy.db", "select id, _op, _table from log"))
   end)
 
-  it("do not mistake a polled row for a change if the destination has a column _op", function()
+  it("do not mistake an ordinary row for a change record if the table has a column named _op", function()
     local create <const> = "create table log (id integer primary key, _op text); insert into log values "
     sqlite("in.db", create .. "(2, 'truncate')")
     sqlite("copy.db", create .. "(1, 'insert')")
@@ -218,7 +218,8 @@ describe("the SQL connectors", function()
       assert.equal("82|51|839", database.ask(COUNTS))
     end)
 
-    it("delete a keyless row by the record's columns only, ignoring a miss during a copy, in " .. name, function()
+    it("delete a keyless row by the columns that the record has, "
+      .. "and ignore a missing row during a table copy, in " .. name, function()
       local database <const> = databases[name]
       database.ask "create table marks (a int, dropped int); insert into marks values (1, 1), (2, 2)"
       local ran <const> = load('{"_op":"delete","_table":"marks","a":1}\n'

@@ -5,7 +5,7 @@ local module <const> = require "mycorrizal.modules.loader"
 local record <const> = require "mycorrizal.record"
 local redis <const> = require "spec.support.redis"
 
-describe("a gap left by messages that were deleted before they were read", function()
+describe("the check for messages that were deleted before they were read", function()
   local folder, node, server
   setup(function()
     folder = helper.new_folder()
@@ -67,7 +67,7 @@ describe("a gap left by messages that were deleted before they were read", funct
 
   local number = 0
   for _, kind in ipairs { "stream", "redis" } do
-    describe("in the source " .. kind, function()
+    describe("(source type: " .. kind .. ")", function()
       local side, stream, position, warnings
 
       before_each(function()
@@ -104,7 +104,7 @@ describe("a gap left by messages that were deleted before they were read", funct
         assert.equal("ENOTSUP", code)
       end
 
-      it("makes the next run fail", function()
+      it("fails the next run if unread messages were trimmed", function()
         stream.add(1, 3)
         assert.same({ 1, 2, 3 }, run())
         stream.add(4, 9)
@@ -112,7 +112,7 @@ describe("a gap left by messages that were deleted before they were read", funct
         stops_with("^4 %a+ of .* were deleted before they were read", run())
       end)
 
-      it("makes the next run fail even if the stream is now empty", function()
+      it("fails the next run even if the stream is now empty", function()
         stream.add(1, 3)
         assert(run())
         stream.add(4, 4)
@@ -121,7 +121,7 @@ describe("a gap left by messages that were deleted before they were read", funct
       end)
 
       for _, start in ipairs { "start", "now" } do
-        it(("makes a run fail if the previous run (--from %s) read no message"):format(start), function()
+        it(("fails a run even if the previous run (--from %s) read no message"):format(start), function()
           if start == "now" then stream.add(1, 2) end
           assert.same({}, run { start = start })
           stream.add(3, 6)
@@ -130,14 +130,15 @@ describe("a gap left by messages that were deleted before they were read", funct
         end)
       end
 
-      it("makes a run fail if it appears during that run", function()
+      it("fails a run if unread messages are trimmed during that run", function()
         stream.add(1, 2500)
         stops_with("were deleted before they were read", run {
           after_batch = function(ids) if ids[1] then stream.keep(5) end end,
         })
       end)
 
-      it("makes the run fail even if only an old destination is affected, and a new one is not", function()
+      it("fails the run if an existing destination missed messages, "
+        .. "even if a newly added destination did not", function()
         stream.add(1, 3)
         assert(run())
         stream.add(4, 9)
@@ -147,7 +148,7 @@ describe("a gap left by messages that were deleted before they were read", funct
         stops_with("^4 %a+ of .* were deleted", run { stops = { ahead } })
       end)
 
-      it("causes one warning, and no failure, with gaps = 'skip'", function()
+      it("only logs one warning with gaps = 'skip'", function()
         stream.options.gaps = "skip"
         stream.add(1, 3)
         assert(run())
@@ -161,7 +162,7 @@ describe("a gap left by messages that were deleted before they were read", funct
         assert.matches("^4 ", warnings[1])
       end)
 
-      it("is not reported when only messages that were read are trimmed", function()
+      it("passes if only messages that were already read are trimmed", function()
         stream.add(1, 3)
         stream.keep(2)
         assert.same({ 2, 3 }, run())
@@ -172,7 +173,7 @@ describe("a gap left by messages that were deleted before they were read", funct
         assert.same({}, warnings)
       end)
 
-      it("is not reported for a message that was deleted individually", function()
+      it("passes if a message was deleted individually instead of trimmed", function()
         stream.add(1, 2)
         assert(run())
         stream.add(3, 6)
@@ -184,7 +185,7 @@ describe("a gap left by messages that were deleted before they were read", funct
       end)
 
       for _, count in ipairs { 1, 5 } do
-        it(("makes the run fail if the stream was recreated with %d messages"):format(count), function()
+        it(("fails the run if the stream was recreated with %d messages"):format(count), function()
           stream.add(1, 3)
           assert(run())
           stream.recreate()
@@ -196,7 +197,8 @@ describe("a gap left by messages that were deleted before they were read", funct
       if kind == "stream" then
         -- A restore in diskless mode leaves the same kind of gap as these individual deletes.
         for _, last in ipairs { 4, 6 } do
-          it(("does not make a batch skip a destination's stored position (%d messages)"):format(last), function()
+          it(("still ends a batch at a destination's checkpoint if the message there was deleted "
+            .. "(%d messages)"):format(last), function()
             stream.add(1, last)
             for id = 2, 4 do stream.drop(id) end
             position = stream.released(0)
@@ -208,7 +210,7 @@ describe("a gap left by messages that were deleted before they were read", funct
           end)
         end
 
-        it("is not reported if a trim removes a deleted message that a run has already passed", function()
+        it("passes if a trim covers an individually deleted message that an earlier run has already skipped", function()
           stream.add(1, 3)
           stream.drop(3)
           assert.same({ 1, 2 }, run())
@@ -218,7 +220,7 @@ describe("a gap left by messages that were deleted before they were read", funct
       end
 
       if kind == "redis" then
-        it("makes the run fail if the recreated stream has IDs both below and above the position", function()
+        it("fails the run if the stream was recreated with IDs both below and above the last ID read", function()
           stream.add(2, 3)
           assert(run())
           stream.recreate()
@@ -228,7 +230,7 @@ describe("a gap left by messages that were deleted before they were read", funct
         end)
       end
 
-      it("makes the run fail if the stream is deleted during that run", function()
+      it("fails the run if the stream is deleted during that run", function()
         stream.add(1, 2500)
         local is_deleted = false
         stops_with("was deleted", run {
@@ -239,7 +241,7 @@ describe("a gap left by messages that were deleted before they were read", funct
         })
       end)
 
-      it("is detected from a position in the previous release's format, where a batch can also end", function()
+      it("also works with checkpoints that the previous release stored", function()
         stream.add(1, 9)
         position = stream.released(2)
         local ends <const> = {}

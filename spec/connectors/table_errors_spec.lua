@@ -117,7 +117,7 @@ describe("a replicated table with an error (table_errors = 'pause')", function()
   for i, source in ipairs { "postgres", "mysql", "sqlite" } do
     for n, destination in ipairs { "postgres", "mysql", "sqlite" } do
       local is_copy <const> = (i + n) % 2 == 0
-      it(("is paused at a rejected value in the %s from %s to %s"):format(
+      it(("is paused if the destination rejects a value (phase: %s, from %s to %s)"):format(
         is_copy and "copy" or "stream", source, destination), function()
         local from <const>, to <const> = database(source, GOOD .. BAD .. ROWS), database(destination, GOOD .. CHECKED)
         define(from, PAUSE, to)
@@ -196,7 +196,7 @@ describe("a replicated table with an error (table_errors = 'pause')", function()
     assert.equal("t", admin:ask "select convalidated from pg_constraint where contype = 'f'")
   end)
 
-  it("is paused if a replayed MySQL cascade fails in it, and its child tables still get cascades", function()
+  it("is paused if a MySQL cascade cannot be applied to it, and its child tables still receive cascades", function()
     local from <const> = database("mysql", [[create table top (id int primary key); insert into top values (1), (2);
       create table bad (id int primary key, n int, top int, foreign key (top) references top (id) on delete set null);
       create table good (id int primary key, n int, bad int, foreign key (bad) references bad (id) on delete cascade);
@@ -308,7 +308,7 @@ describe("a replicated table with an error (table_errors = 'pause')", function()
     assert.not_matches("paused", process.err)
   end)
 
-  it("stops all tables if the option is unset, and `workflow verify` names the cause", function()
+  it("stops the replication of all tables if table_errors is unset, and `workflow verify` names the cause", function()
     local from <const>, to <const> = database("postgres", GOOD .. BAD .. ROWS), database("postgres", GOOD .. CHECKED)
     define(from, "", to)
     run(0, "run", "--once")

@@ -47,7 +47,8 @@ describe("a source that listens with TLS", function()
     ran:wait_end()
   end)
 
-  it("is trusted only with a valid certificate, and loads a renewed certificate without a restart", function()
+  it("is trusted by clients only if its certificate is valid, "
+    .. "and loads a renewed certificate without a restart", function()
     start "tcp"
     local function refusal(host, files) return { select(2, connect(host, files)) } end
     assert.same({ "TLS: the certificate is for another name: it does not match the host name or address",

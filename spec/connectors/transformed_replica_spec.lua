@@ -118,10 +118,12 @@ describe("a replica table that is filled through transform steps", function()
 
   for seed = tonumber(FIRST_SEED), tonumber(LAST_SEED) do
     for _, engine in ipairs(ENGINES) do
-      it(("equals the same query in %s, seed %d"):format(engine, seed), function() run_seed(engine, seed, true) end)
+      it(("equals the result of the equivalent SQL query in "
+        .. "%s, seed %d"):format(engine, seed), function() run_seed(engine, seed, true) end)
     end
     local engine <const> = ENGINES[seed % 2 + 1]
-    it(("equals the same query in %s, on a table without a key, seed %d"):format(engine, seed), function()
+    it(("equals the result of the equivalent SQL query in %s, "
+      .. "on a table without a key, seed %d"):format(engine, seed), function()
       run_seed(engine, seed, false)
     end)
   end
@@ -203,7 +205,7 @@ describe("a replica table that is filled through transform steps", function()
     assert.equal("7", to.sqlite:ask "select id from other")
   end)
 
-  it("fails `workflow verify` if it has a value in a parsed field that no source row has any longer", function()
+  it("fails `workflow verify` if it has a stale value for a JSON field that no longer occurs in the source", function()
     from.postgres:ask [[create table items (id int primary key, doc text); insert into items values (1, '{"y":2}')]]
     local steps <const> = source_step "postgres" .. [[, { "parse", field = "doc", as = "json" },
       { "sqlite", path = "copy.db", key = "id", create = true }]]
@@ -230,7 +232,7 @@ describe("a replica table that is filled through transform steps", function()
     assert.equal("public.a: equal (1 row)\npublic.b: equal (0 rows)\n", verify().out)
   end)
 
-  it("is compared by `workflow verify` in the destination's column types if the source is SQLite", function()
+  it("is compared with a SQLite source by `workflow verify`, using the destination's column types", function()
     from.sqlite:ask [[create table items (id integer primary key, done boolean, at datetime, price decimal(10, 2),
       ratio real, code text, data blob); insert into items values
       (1, 1, '2026-01-02 10:00:00', 1.5, 0.1, '007', x'00ff'), (2, 0, null, 10, 1e20, '8', null)]]

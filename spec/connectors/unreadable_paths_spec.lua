@@ -81,7 +81,7 @@ describe("a source that lacks file permissions", function()
     end)
   end
 
-  it("does not treat 70 files in an unreadable directory as deleted, which would discard positions", function()
+  it("does not treat 70 files in an unreadable directory as deleted, and so does not read them again later", function()
     define '{ "file", path = "in/*/*.log" }'
     for n = 1, 70 do put(("in/a/%s.log"):format(("x"):rep(n)), n) end
     once(numbers(1, 70))
@@ -144,7 +144,7 @@ describe("a source that lacks file permissions", function()
     { "a file that matches the pattern", "*", "mv in/app.log in/app.log.2 && gzip in/app.log.2", "in/app.log.2.gz" },
     { "a directory", "", "mv in/app.log old/app.log.2 && gzip old/app.log.2", "old" },
   } do
-    it("reads each rotated line once if this is temporarily unreadable: " .. case[1], function()
+    it("reads each line of a rotated log once after it temporarily cannot read " .. case[1], function()
       define(('{ "file", path = "in/app.log%s", rotated_to = "old" }'):format(case[2]))
       logs:run "mkdir old"
       put("in/app.log", 1, 3)

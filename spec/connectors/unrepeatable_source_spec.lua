@@ -50,7 +50,7 @@ describe("after a crash between the commits of two destinations, both receive th
     return both
   end
 
-  it("an external program that resumes at its stored position", function()
+  it("an external program that resumes at its last checkpoint", function()
     go_through('"process", command = { "sh", "-c", "tail -n +$((POSITION + 1)) in" }, position = "id"', function(count)
       helper.write(folder .. "/in", lines(1, count))
     end)

@@ -82,14 +82,14 @@ return {
     assert.same({ 1, found.diff }, { printed.status, printed.out })
   end)
 
-  it("rejects a policy request that has no policy source with status 400", function()
+  it("responds with status 400 to a request to check, try or apply a policy that omits the policy's code", function()
     for _, action in ipairs { "check", "try", "apply" } do
       local status, problem = api:ask("POST", "/policies/" .. action, { file = "placement/weighted" })
       assert.same({ 400, "EINVAL" }, { status, problem.code })
     end
   end)
 
-  it("prints a published definition byte for byte", function()
+  it("stores a definition byte for byte, as `pulse workflow source` shows", function()
     local source = "return {\r\n\t{ 'generate', count = 1 },\n  { 'stream', stream = 'exact' },\n}"
     assert.equal(200, (api:ask("POST", "/definitions", { path = "exact.lua\n" .. source })))
     assert.equal(source, helper.pulse(node, { "workflow", "source", "exact" }).out)

@@ -99,7 +99,8 @@ describe("the control plane's HTTP server", function()
   for route, probe in pairs {
     [LONG_POLL] = { "GET /values/shop/absent?wait=1ms", 304 }, ["GET /subjects/quiet"] = { "GET /subjects/quiet", 200 },
   } do
-    it("frees a slot when a client of " .. route .. " disconnects, also behind nginx", function()
+    it("accepts a request again, at its limit of waiting requests, after a client of " .. route
+      .. " disconnects from a reverse proxy (nginx)", function()
       local function probe_status(to)
         local connection <close> = send(probe[1], to)
         return raw.statuses(connection:read())[1]

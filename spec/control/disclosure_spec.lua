@@ -35,7 +35,7 @@ describe("a user", function()
   end)
   teardown(function() site:close() end)
 
-  it("gets a NATS counter's total only with permission to read the stream", function()
+  it("who increments a NATS counter sees its total only with permission to read the counter's stream", function()
     nats_request(site.admin, "$JS.API.STREAM.CREATE.totals", "A: b",
       json.encode { name = "totals", subjects = { "total" }, allow_msg_counter = true })
     site:allow("guest", "cytoplasm:write:total")
@@ -135,7 +135,8 @@ describe("a user", function()
     end
   end)
 
-  it("with only write permission does not see an entry processor's error, which may contain the value", function()
+  it("with only write permission does not see the error of a function run by `pulse process`, "
+    .. "which may contain the stored value", function()
     site:pulse("policy", "apply", helper.write(site.folder .. "/check.lua", [[return {
       kind = "processor", doc = "Rejects stored values.", examples = { { given = { name = "check" }, expect = {} } },
       process = { check = function(value) assert(not value, value) end },

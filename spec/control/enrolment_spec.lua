@@ -6,7 +6,7 @@ local clusters = require "spec.support.cluster"
 local fleets = require "spec.support.fleet"
 local helper = require "spec.support.helper"
 
-describe("the enrolment of remote daemons with the control plane", function()
+describe("the control plane, which enrols remote daemons,", function()
   local fleet
   setup(function() fleet = fleets.new() end)
   teardown(function() fleet:close() end)
@@ -98,13 +98,13 @@ describe("the enrolment of remote daemons with the control plane", function()
     assert.same({ 1, 2, 3 }, ids_in "again")
   end)
 
-  it("does not repeat records that arrived just before the daemon enrolled under a new name", function()
+  it("stores no record twice if a daemon is killed just after sending it, and enrols again under a new name", function()
     append("before", 1)
     fleet:start_daemon("before", invite("--labels", "site=renamed").token)
     forward_log "renamed"
     wait_for_messages("renamed", 1)
-    -- The daemon stores its progress at most once per second, so these records are probably not covered when it is
-    -- killed.
+    -- The daemon stores its progress at most once per second, so it has probably not yet recorded these records as
+    -- sent when it is killed.
     append("before", 2, 3)
     wait_for_messages("renamed", 3)
     fleet:kill "before"
@@ -133,7 +133,8 @@ describe("the enrolment of remote daemons with the control plane", function()
     fleet:says("clone", "refused: another machine is using a copy")
   end)
 
-  it("reassigns workflows when a daemon's labels change, and its backlog is still forwarded", function()
+  it("reassigns workflows when a daemon's labels change, "
+    .. "and still receives the records buffered for its old workflow", function()
     append("moved", 1)
     fleet:start_daemon("moved", invite("--labels", "site=old,tier=1,canary=yes").token)
     forward_log "old"

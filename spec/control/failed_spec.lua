@@ -135,8 +135,8 @@ return { on = { site = "berlin" }, { "generate", fields = { id = "number" } }, {
   end)
 end)
 
-describe("a client that subscribes to API calls with GET /watch", function()
-  it("receives each call's response immediately, and again when it changes", function()
+describe("a client that watches several API routes with GET /watch", function()
+  it("receives the current response of each call immediately, and a new response whenever it changes", function()
     local _, api, stop <const> = control.start()
     api:sign_in()
     local process = helper.spawn { "curl", "-sSN", "-b", api.jar, api.api .. "/watch?calls=/septa+/users" }

@@ -5,8 +5,9 @@ local helper <const> = require "spec.support.helper"
 local receive_records <const> = require "mycorrizal.fleet.receive_records"
 local registry <const> = require "mycorrizal.fleet.daemon_registry"
 
-describe("a remote daemon's cached permissions", function()
-  it("cover the stream of a workflow that is published while the cache is being filled", function()
+describe("a remote daemon", function()
+  it("may read the source stream of a workflow that was published while the control plane was caching "
+    .. "daemon permissions", function()
     local folder <const> = helper.new_folder()
     finally(function() helper.remove(folder) end)
     local node <close> = helper.open_node(folder)

@@ -10,7 +10,7 @@ local task = require "mycorrizal.task"
 
 local NODES <const> = { "n1", "n2", "n3" }
 
-describe("data that a remote daemon forwards to its cluster", function()
+describe("a remote daemon that forwards records to its cluster", function()
   local cluster, ports, wires, daemon, daemons, written
 
   local function start_node(i)
@@ -124,7 +124,7 @@ describe("data that a remote daemon forwards to its cluster", function()
     for _, wire in ipairs(wires) do wire:join() end
   end
 
-  it("reaches streams and septa exactly once, despite kills and broken connections", function()
+  it("delivers them to streams and septa exactly once, despite killed processes and broken connections", function()
     apply [[return { on = { site = "berlin" },
       { "file", connection = "log" }, { "stream", stream = "orders" }, { "septum", septum = "last", key = "key" },
     }]]
@@ -151,7 +151,7 @@ describe("data that a remote daemon forwards to its cluster", function()
     wait_for_newest()
   end)
 
-  it("deletes the keys of deleted rows from a septum", function()
+  it("deletes a key from the destination septum when the source row is deleted or gets another key", function()
     apply [[return { on = { site = "berlin" }, { "generate", count = 4, fields = { id = "number" } },
       function(r)
         if r.id == 3 then r._op, r.id = "delete", 1 elseif r.id == 4 then r._op, r._old = "update", { id = 2 } end
@@ -170,7 +170,7 @@ describe("data that a remote daemon forwards to its cluster", function()
     return ended.status == 0 and json.decode(ended.out) or nil
   end
 
-  it("appears as a backlog in the daemon's status if the network was down", function()
+  it("reports the records that it buffered during a network outage as a backlog in its status", function()
     assert.equal(0, cluster:pulse("n1", "stream", "create", "orders", "--partitions", "3").status)
     apply [[return { on = { site = "berlin" },
       { "file", connection = "log" }, { "stream", stream = "orders", key = "key" },
@@ -204,7 +204,8 @@ describe("data that a remote daemon forwards to its cluster", function()
     assert.equal(100, cluster:ask("n1", "streams")[1].messages, "over all partitions")
   end)
 
-  it("stays in the source while the daemon's outbox is full, and arrives after the network recovers", function()
+  it("stops reading its source while its send buffer is full, "
+    .. "and delivers the records after the network recovers", function()
     apply [[return { on = { site = "berlin" },
       { "file", connection = "log" }, { "stream", stream = "orders", buffer = "1MiB" },
     }]]
@@ -226,7 +227,7 @@ describe("data that a remote daemon forwards to its cluster", function()
     assert.equal(20000, cluster:ask("n1", "streams")[1].messages)
   end)
 
-  it("can be read from the cluster's streams and enriched from its septa, but not come from a watch", function()
+  it("can read the cluster's streams and look up keys in its septa, but cannot watch a septum", function()
     assert.equal(0, cluster:pulse("n1", "septum", "create", "users", "--kind", "durable").status)
     assert.equal(0, cluster:pulse("n1", "put", "users", "k3", '{"name":"Ada"}').status)
     apply [[return { on = { site = "berlin" }, { "file", connection = "log" }, { "stream", stream = "raw" } }]]
@@ -250,7 +251,7 @@ describe("data that a remote daemon forwards to its cluster", function()
       refused.err)
   end)
 
-  it("is tracked separately for a cloned daemon that enrols under another name", function()
+  it("has its progress tracked separately from that of a clone that enrols under another name", function()
     apply 'return { on = { site = "berlin" }, { "file", connection = "log" }, { "stream", stream = "orders" } }'
     write_log(100)
     start_daemon(invite())
@@ -268,7 +269,7 @@ describe("data that a remote daemon forwards to its cluster", function()
     assert.same({ berlin = 150, porto = 150 }, select(2, kept()))
   end)
 
-  it("arrives in order when the workflow moves to another daemon", function()
+  it("delivers them in order when the workflow moves to another daemon", function()
     apply [[return { on = { site = "berlin" },
       { "generate", rate = 1000, fields = { id = "number" } }, { "stream", stream = "orders" },
     }]]
@@ -286,7 +287,7 @@ describe("data that a remote daemon forwards to its cluster", function()
     for i = 2, #ids do assert.is_true(ids[i] > ids[i - 1], "an older one came later") end
   end)
 
-  it("is accepted only with a valid credential, and only for streams that the daemon's workflows write", function()
+  it("needs a valid credential, and can write only to the streams that its workflows write to", function()
     apply 'return { on = { site = "berlin" }, { "file", connection = "log" }, { "stream", stream = "orders" } }'
     start_daemon(invite())
     local function bring(into, shown)
@@ -309,7 +310,7 @@ describe("data that a remote daemon forwards to its cluster", function()
   end)
 
   -- The object store is made unreachable, so the later writes are lost when all disks of the cluster are deleted.
-  it("is sent again if the cluster lost it in a restore from its object store", function()
+  it("sends them again if the cluster lost them in a restore from its object store", function()
     apply [[return { on = { site = "berlin" },
       { "file", connection = "log" }, { "stream", stream = "orders" }, { "septum", septum = "last", key = "key" },
     }]]

@@ -14,7 +14,7 @@ local function wait_for_output(process, text)
   helper.wait_until(text, 30, function() return process.out:find(text, 1, true) end)
 end
 
-describe("when a septum's name is given to other data, as by Redis SWAPDB,", function()
+describe("when Redis SWAPDB or a similar operation makes a septum name refer to other data,", function()
   local site, zero
 
   local function redis(database, ...)
@@ -58,7 +58,7 @@ describe("when a septum's name is given to other data, as by Redis SWAPDB,", fun
   end)
   teardown(function() site:close() end)
 
-  it("a change feed and pulse watch fail without delivering data of the other database", function()
+  it("an HTTP change stream and `pulse watch` end with an error, without delivering the other data", function()
     local feed <const> = follow()
     local watch <const> = site:spawn { helper.build .. "/bin/pulse", "--connect", site.node.admin, "--token",
       helper.write(site.folder .. "/zero.token", zero.credential), "watch", "redis0", "--tokens" }
@@ -86,7 +86,7 @@ describe("when a septum's name is given to other data, as by Redis SWAPDB,", fun
     assert.equal("true\nfalse\tECLOSED\n", reader.out, reader.err)
   end)
 
-  it("a resumed change feed does not replay writes that were made while its septum had another name", function()
+  it("a resumed HTTP change stream does not replay writes that were made while its septum had another name", function()
     local first <const> = follow()
     wait_for_output(first, "event: ready")
     swap_and_write "away"
@@ -138,7 +138,8 @@ describe("when a septum's name is given to other data, as by Redis SWAPDB,", fun
   end)
 
   for _, where in ipairs { "doc = 'on the node'", "on = { site = 'a' }" } do
-    it("a workflow's lookup and destination switch to the new septum, with " .. where, function()
+    it("a workflow's lookups and writes switch to the septum that now has the name, "
+      .. "if the workflow sets " .. where, function()
       local name <const> = where:match "%a+"
       if name == "on" then site:start_daemon() end
       site:pulse("stream", "create", "in-" .. name)
@@ -155,7 +156,8 @@ describe("when a septum's name is given to other data, as by Redis SWAPDB,", fun
     end)
   end
 
-  it("a workflow cannot name a future KV_ stream without permission to read its bucket", function()
+  it("a workflow cannot read a NATS KV_ stream that does not exist yet without permission to read the "
+    .. "septum behind it", function()
     local reader <const> = site:user("reader", "cytoplasm:*:*", "hypha:*:workflows")
     local status <const>, problem = reader:ask("POST", "/definitions",
       { path = "waits.lua\nreturn { { 'stream', stream = 'KV_later' }, { 'stream', stream = 'out' } }" })

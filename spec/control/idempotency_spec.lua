@@ -48,7 +48,8 @@ describe("a request with an idempotency key", function()
     assert.equal(200, pause())
   end)
 
-  it("gets status 409 on a retry if its response contained a secret, which is not stored", function()
+  it("gets status 409 on a retry if the first response contained a secret, "
+    .. "because such a response is not stored", function()
     local function invite(api) return api:ask("POST", "/daemons/invitations", {}, "-H", "Idempotency-Key: k-6") end
     local status, found = invite(one)
     assert.equal(200, status)

@@ -60,7 +60,7 @@ describe("in a three-node cluster,", function()
   end)
   after_each(function() cluster:close() end)
 
-  it("a role cannot be edited or removed if no user could manage users afterwards", function()
+  it("a role cannot be edited or removed if that would leave no user who can manage users", function()
     assert.equal(0, pulse("role", "set", "boss", "--", "admin:manage:*").status)
     assert.equal(0, pulse("user", "set", "guest", "--role", "boss").status)
     for _, words in ipairs { { "role", "set", "boss", "--", "mycel:*:*" }, { "role", "remove", "boss" } } do

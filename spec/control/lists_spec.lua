@@ -69,7 +69,7 @@ describe("the API's list of a cluster's resources", function()
   end)
   teardown(function() stop() end)
 
-  it("shows a septum unchanged after a repeated create request with fewer options", function()
+  it("still shows a septum's original options after a second create request that omits them", function()
     for _, body in ipairs { { kind = "cache", shards = 2 }, {}, { hyphae = 2 } } do
       body.name = "twice"
       assert.equal(200, (api:ask("POST", "/septa", body)))

@@ -1,4 +1,4 @@
--- Lists of delayed messages, schedules and jobs that exceed one reply, through `pulse` and the HTTP API.
+-- Tests lists of delayed messages, schedules and jobs that exceed one reply, through `pulse` and the HTTP API.
 
 local control <const> = require "spec.support.control"
 local helper <const> = require "spec.support.helper"
@@ -6,7 +6,7 @@ local json <const> = require "mycorrizal.json"
 
 local COUNT <const> = 4500
 
-describe("a long list", function()
+describe("a list that is too long for one reply", function()
   local node, api, stop
 
   local function pulse(...)
@@ -29,18 +29,18 @@ describe("a long list", function()
 
   teardown(function() stop() end)
 
-  it("of schedules is complete", function()
+  it("is printed completely by `pulse cron list`", function()
     create(COUNT, 'cytoplasm:cron("c" .. i, "0 3 29 2 *", "tick", { data = data })')
     assert.equal(COUNT, select(2, pulse("cron", "list").out:gsub("tick", "")))
     assert.equal(COUNT, #json.decode(pulse("cron", "list", "--json").out))
   end)
 
-  it("of delayed messages tells `pulse` where it continues", function()
+  it("makes `pulse delayed` print the --after-id option that fetches the next page", function()
     assert.matches("continue with --after-id m&", pulse("delayed").out, 1, true)
     assert.matches("continue with --after-id m&", pulse("delayed", "--json").err, 1, true)
   end)
 
-  it("links to its continuation in the HTTP API", function()
+  it("has a Link header to the next page in the HTTP API, for delayed messages and for jobs", function()
     create(1100, 'jobs:push("q", i)')
     api:sign_in()
     local function count_ids(path, query)

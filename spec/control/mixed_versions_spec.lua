@@ -44,7 +44,8 @@ describe("when daemons and the control plane run different versions,", function(
       helper.pulse(node, { "daemon", "log", "old" }).err, 1, true)
   end)
 
-  it("a daemon cannot send back and republish a workflow that was removed or never published", function()
+  it("a daemon that uploads its copy of a workflow cannot restore a removed workflow or add a "
+    .. "forged version", function()
     local node, api, stop = control.start()
     local _ <close> = setmetatable({}, { __close = stop })
     api:sign_in()

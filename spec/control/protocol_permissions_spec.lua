@@ -69,7 +69,7 @@ describe("the Redis, NATS and HTTP servers", function()
       end
     end)
 
-    it("that include `read` for each command that real Redis flags as accessing the stored value", function()
+    it("by requiring `read` for each command that real Redis marks as reading the stored value", function()
       local server <const> = real_redis.start()
       finally(function() server:stop() end)
       local client <close> = resp.connect("127.0.0.1:" .. server.port)
@@ -231,7 +231,7 @@ describe("the Redis, NATS and HTTP servers", function()
       site:pulse("workflow", "remove", "ticks")
     end)
 
-    it("of pulse's --follow commands when the permission to read events or the log is revoked", function()
+    it("of `pulse events --follow` and `pulse log --follow` when the user loses the permission for them", function()
       site:allow("guest", "hypha:read:*")
       local token <const>, followers = helper.write(site.folder .. "/guest.token", guest.credential), {}
       for i, words in ipairs { { "events" }, { "log", "--all" } } do

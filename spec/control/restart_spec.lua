@@ -32,7 +32,8 @@ describe("a workflow that is restarted", function()
     file:write(('{"id":%d}\n'):format(id))
   end
 
-  it("resumes at its stored position by default, or at the time, start or end that `from` specifies", function()
+  it("resumes where it stopped by default, or from a given time, the start of its input or now, "
+    .. "as the option `from` specifies", function()
     arrived "12"
     local first = helper.wait_until("what is known of it", 20, function()
       return select(2, api:ask("GET", "/workflows/copy/positions"))[1]

@@ -63,7 +63,7 @@ describe("the HTTP API for editing values", function()
     assert.equal(#BINARY, show "raw".size)
   end)
 
-  it("lists keys with their types, and the values survive `pulse scan` and `pulse load`", function()
+  it("lists keys with their types, and stores values that `pulse scan` and `pulse load` copy unchanged", function()
     set { key = "t:hash", type = "hash", element = BINARY, value = "1" }
     set { key = "t:list", type = "list", value = "1" }
     set { key = "t:set", type = "set", value = "1" }
@@ -125,7 +125,7 @@ describe("the HTTP API for editing values", function()
     assert.equal("EEXISTS", select(2, api:ask("POST", "/septa", { name = "db", ["if-absent"] = true })).code)
   end)
 
-  it("rejects a version tag from a deleted septum that had the same name", function()
+  it("rejects a conditional change whose version tag is from a deleted septum with the same name", function()
     local PATH <const> = "/septa/again/value"
     local function create()
       ok("POST", "/septa", { name = "again", types = "yes", shards = 1 })
@@ -154,7 +154,7 @@ describe("the HTTP API for editing values", function()
     ok("DELETE", "/septa/redis-slots-0-8191", { yes = true })
   end)
 
-  it("rejects a Lua value or a sorted-set score that would be rounded or lose a null", function()
+  it("rejects a JSON value or a sorted-set score if storing it would round a number or drop a null", function()
     set { key = "lua", lua = true, value = '{"a":1.0,"b":[],"c":{},"id":1234567890123456789}' }
     assert.equal('{"a":1.0,"b":[],"c":{},"id":1234567890123456789}', show "lua".value)
     for _, text in ipairs { '{"a":null}', "0.12345678901234567890123", "1e400", "1e-400", "12345678901234567890" } do
@@ -174,7 +174,7 @@ describe("the HTTP API for editing values", function()
     assert.is_true(#json.encode(show("many", "&limit=100000")) < 512 << 10)
   end)
 
-  it("does not list streams or the internal septa of workflows as buckets", function()
+  it("omits streams and the internal septa of workflows from the list of septa", function()
     ok("POST", "/streams", { name = "events", partitions = 1 })
     ok("POST", "/septa", { name = "positions", shards = 2 })
     ok("POST", "/definitions", { path = 'w.lua\nreturn { { "generate" }, { "stream", stream = "events" } }' })

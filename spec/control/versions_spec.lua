@@ -72,7 +72,7 @@ describe("a conditional HTTP request", function()
       end
     end)
 
-    it("evaluates *, lists and weak tags in If-Match for " .. name, function()
+    it("succeeds if If-Match is * or lists the current ETag, but not with a weak ETag, for " .. name, function()
       local read, method, change, body = table.unpack(case)
       local function write(word, header) return (api:ask(method, change, body(word), "-H", "If-Match: " .. header)) end
       assert.equal(200, (api:ask(method, change, body "80")))
@@ -118,7 +118,8 @@ describe("a conditional HTTP request", function()
     assert.equal(412, (api:ask("POST", "/definitions", definition, "-H", "If-Match: *")))
   end)
 
-  it("evaluates *, lists and weak tags in If-Match for raw values", function()
+  it("succeeds if If-Match is * or lists the current ETag, but not with a weak ETag, "
+    .. "for a key under /values", function()
     local path <const> = "/values/carts/raw"
     api:ask("PUT", path, "1")
     local status, _, headers = api:ask("PUT", path, "2", "-H", "If-Match: *")
@@ -132,7 +133,7 @@ describe("a conditional HTTP request", function()
     assert.equal(304, (api:ask("GET", "/roles/admin", nil, "-H", 'If-None-Match: "other", W/' .. tag)))
   end)
 
-  it("has a function that reads the current version, for each route that accepts If-Match", function()
+  it("can look up the resource's current version on every route that accepts If-Match", function()
     local readers = dofile("modules/control/current_version.lua").READERS
     for _, call in ipairs(dofile "modules/control/command_routes.lua") do
       local flags = require("mycorrizal.command").find(call[3]).flags or {}

@@ -79,7 +79,8 @@ describe("access control", function()
       assert.equal(200, (post(admin, "/definitions/team-back/rollback", "{}")))
     end)
 
-    it("refuses to run a definition whose names change each time that it is evaluated", function()
+    it("refuses to run a definition that computes a different workflow name or stream name each time it "
+      .. "is evaluated", function()
       for name, source in pairs {
         ["team-dice"] = GENERATE .. ", { 'stream', stream = 'dice' .. math.random(1 << 40) }",
         ["team-name"] = "name = 'team-name' .. math.random(1 << 40), " .. GENERATE .. ", " .. OUT,
@@ -91,7 +92,8 @@ describe("access control", function()
       end
     end)
 
-    it("stops it from reading a stream that is created later with the name of its source septum", function()
+    it("stops a workflow whose source septum does not exist yet if a stream is created with that "
+      .. "name instead", function()
       local body <const> = { path = text("team-late", "{ 'septum', septum = 'late' }", OUT) }
       assert.equal(200, (post(publisher("guest", "mycel:read:*", "cytoplasm:write:out"), "/definitions", body)))
       site:wait_for("team-late", "running") -- Its permissions have been checked, and it waits for the septum.
@@ -121,7 +123,8 @@ describe("access control", function()
     end)
 
     for name, where in pairs { ["team-node"] = "doc = 'on the node'", ["team-daemon"] = "on = { site = 'a' }" } do
-      it("stops it if its publisher loses a permission, until another user republishes it: " .. name, function()
+      it("stops the workflow if its publisher loses a permission, "
+        .. "until another user republishes it: " .. name, function()
         local body <const> = { path = text(name, where, "{ 'generate', rate = 20 }", OUT) }
         assert.equal(200, (post(publisher("guest", "cytoplasm:write:out"), "/definitions", body)))
         site:wait_for(name, "running")
@@ -135,7 +138,8 @@ describe("access control", function()
       end)
     end
 
-    it("lets it run if an earlier release published it unchecked, and `pulse doctor` reports that", function()
+    it("still runs a workflow that an earlier release published without a permission check, "
+      .. "and `pulse doctor` reports it", function()
       local source <const> = ("return { %s, { 'septum', septum = 'payroll', key = 'k' } }"):format(GENERATE)
       site:pulse("-e", ([[mycel:septum("definitions"):put("old",
         { name = "old", file = "old.lua", source = %q, version = 1, time_ms = 1, author = "team" })]]):format(source))
@@ -181,13 +185,14 @@ describe("access control", function()
       assert.equal(200, (wide:ask("POST", "/subjects/failed", "a subject is not a septum")))
     end)
 
-    it("grants read access, but no write access, through a permission that has the exact name", function()
+    it("allows reads, but no writes, if a permission names the internal septum exactly", function()
       local exact <const> = site:user("guest", "mycel:*:definitions")
       assert.equal(200, (exact:ask("GET", "/values/definitions")))
       assert.equal(403, (exact:ask("PUT", "/values/definitions/k", "v")))
     end)
 
-    it("also stops users from campaigning in the elections of workflows and of the control plane", function()
+    it("also stops users from becoming candidates in the internal leader elections of workflows and of the "
+      .. "control plane", function()
       local token <const> = helper.write(site.folder .. "/token", site:user("guest", "nodosum:write:*").credential)
       local port <const> = { socket = site:ask("members")[1].admin }
       for _, name in ipairs { "workflow.old", "fleet", "control.findings" } do

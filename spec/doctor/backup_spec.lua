@@ -60,7 +60,7 @@ local FAULTS = {
     return { "--store-key", key, table.unpack(store_args(cluster)) }
   end),
   {
-    name = "a store that a forced restore has taken over",
+    name = "a store that `restore --force` has taken away from the running cluster",
     nodes = { "a" }, start = start "a", prepare = create_orders,
     inject = function(cluster)
       pulse(cluster, "a", "restore", "--at", "0s", "--force")
@@ -91,7 +91,7 @@ local FAULTS = {
   },
 }
 
-describe("pulse doctor, on faults of the object store", function()
+describe("pulse doctor, when the object store has a fault,", function()
   for _, fault in ipairs(FAULTS) do
     it("diagnoses " .. fault.name, function() matrix.run(fault) end)
   end
@@ -110,7 +110,7 @@ return {
 
 local function is_delete(head) return head:match("^DELETE ") or head:match("^POST %S*[?&]delete") end
 
-describe("pulse doctor, on faults of an S3 store", function()
+describe("pulse doctor, when an S3 store has a fault,", function()
   local why_not = s3_module.why_not()
   local s3
 

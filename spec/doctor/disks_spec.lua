@@ -119,7 +119,7 @@ local FAULTS <const> = {
   },
 }
 
-describe("pulse doctor, on faults of disks,", function()
+describe("pulse doctor, when a disk has a fault,", function()
   for _, fault in ipairs(FAULTS) do
     it("diagnoses " .. fault.name, function() matrix.run(fault) end)
   end

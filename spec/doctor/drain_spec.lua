@@ -1,5 +1,5 @@
--- Injects faults that `pulse doctor` must diagnose: drains that wait for an operator. The finding about the drain must
--- name the cause, and the remedy of that cause must let the drain finish.
+-- Injects faults that `pulse doctor` must diagnose: a drain (moving all data off a node) is stuck until an operator
+-- acts. The finding must name the cause, and following the advice for that cause must let the drain finish.
 
 local faulty_disk <const> = require "spec.support.faulty_disk"
 local helper <const> = require "spec.support.helper"
@@ -117,7 +117,7 @@ end
 
 local function stranded_segment(name, repair, verify)
   return {
-    name = "a segment whose intact copy is on " .. name, nodes = FOUR,
+    name = "a corrupt stream segment whose only intact copy is on " .. name, nodes = FOUR,
     prepare = function(cluster) create_stream(cluster, FOUR) end,
     inject = function(cluster)
       cluster:stop "d"
@@ -152,7 +152,7 @@ end
 
 local function damaged_object(name, repair, verify)
   return {
-    name = "an offloaded segment whose damaged object " .. name, start = start_with_store,
+    name = "a stream segment in the object store whose corrupt object " .. name, start = start_with_store,
     prepare = offload_second_segment,
     inject = function(cluster)
       local object <const> = assert(find_segment(cluster.folder .. "/store/t", SECOND_OFFSET))
@@ -212,7 +212,8 @@ local FAULTS <const> = {
     pulse(cluster, "a", "septum", "alter", "events", "replicas=2")
   end, function(cluster) assert.is_true(count_messages(cluster) > 0) end),
   {
-    name = "a segment whose intact copy is in an unreachable object store", start = start_with_store,
+    name = "a corrupt stream segment whose only intact copy is in an unreachable object store",
+    start = start_with_store,
     prepare = function(cluster)
       create_stream(cluster, cluster.names)
       pulse(cluster, "a", "backup", "now")
@@ -229,15 +230,15 @@ local FAULTS <const> = {
     end,
     verify = has_messages(60),
   },
-  damaged_object("has a copy", function(cluster, finding)
+  damaged_object("has an intact copy", function(cluster, finding)
     assert.matches("restore the object", finding.advice)
     run("cp", cluster.folder .. "/intact", cluster.folder .. "/store/" .. finding.finding:match "copy, (%S+),")
   end, has_messages(200)),
-  damaged_object("has no copy", function(cluster, finding)
+  damaged_object("has no intact copy", function(cluster, finding)
     pulse(cluster, "a", "-e", (assert(finding.advice:match "pulse %-e '(.-)'")))
   end, has_messages(200 - 31)),
   {
-    name = "a segment whose primary is down", nodes = { "a", "b", "c", "d", "e" },
+    name = "a stream segment whose primary is down", nodes = { "a", "b", "c", "d", "e" },
     start = function(cluster)
       cluster:start { "a", "b", "c", "e" }
       cluster:start({ "d" }, { args = { "--labels", "septa=events" } })
@@ -253,7 +254,7 @@ local FAULTS <const> = {
     repair = start_as_advised("d", "^start d"), verify = has_messages(60),
   },
   {
-    name = "another node", nodes = { "c", "a" }, observer = "c", options = {},
+    name = "a lack of other running nodes", nodes = { "c", "a" }, observer = "c", options = {},
     start = start_with_keys_on_c(1),
     inject = function(cluster)
       start_drain(cluster)
@@ -281,7 +282,7 @@ local FAULTS <const> = {
     verify = has_all_keys,
   },
   {
-    name = "memory on the remaining node", nodes = { "c", "a" }, options = {},
+    name = "a lack of memory on the remaining node", nodes = { "c", "a" }, options = {},
     start = start_with_keys_on_c(500000),
     inject = function(cluster)
       forbid_placement(cluster) -- The drain would be rejected if the memory were short from the start.
@@ -299,7 +300,7 @@ local FAULTS <const> = {
     verify = has_all_keys,
   },
   {
-    name = "disk space on the remaining node", nodes = { "c", "a" }, options = {},
+    name = "a lack of disk space on the remaining node", nodes = { "c", "a" }, options = {},
     start = start_with_keys_on_c(1, faulty_disk.program),
     inject = function(cluster)
       helper.write(faulty_disk.error_file(cluster), ENOSPC .. " /journal/")
@@ -324,7 +325,7 @@ local function wait_cause(cluster, code)
   end, "250ms")
 end
 
-describe("pulse doctor, on a drain that waits for", function()
+describe("pulse doctor explains why draining a node (moving its data away) is stuck on", function()
   for _, fault in ipairs(FAULTS) do
     local repair <const> = fault.repair
     fault.code, fault.metric = "node_draining", fault.metric or { name = "mycorrizal_members_draining" }

@@ -99,7 +99,7 @@ local FAULTS = {
   },
 }
 
-describe("pulse doctor, on faults of membership", function()
+describe("pulse doctor, when a node stops or leaves the cluster,", function()
   for _, fault in ipairs(FAULTS) do
     it("diagnoses " .. fault.name, function() matrix.run(fault) end)
   end

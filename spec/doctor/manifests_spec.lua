@@ -116,7 +116,7 @@ local FAULTS = {
   },
 }
 
-describe("pulse doctor, on damage to the backup,", function()
+describe("pulse doctor, when the backup is damaged,", function()
   for _, fault in ipairs(FAULTS) do
     it("diagnoses " .. fault.name, function() matrix.run(fault) end)
   end
@@ -135,12 +135,12 @@ describe("pulse doctor, when a stream has lost several segments,", function()
     return found
   end
 
-  it("advises a single trim that covers all lost segments of a partition", function()
+  it("suggests one trim command that removes all lost segments of a partition", function()
     assert.matches("trim events 30 %-%-partition 0$", advice(3))
     assert.matches("trim events 30 %-%-partition 0$", advice(4))
   end)
 
-  it("advises repeating the steps, because the purge covers only one segment", function()
+  it("suggests a purge command for one segment, to be repeated until no more losses are reported", function()
     assert.matches("until `pulse doctor` reports no more losses.* first = 20, last = 29 }", advice(3))
   end)
 end)
@@ -154,7 +154,7 @@ it("pulse doctor reports restore points that are pruned early because the backup
   assert.matches("has 300000 objects, which is too many, so some restore points older than 2h", found)
 end)
 
-describe("pulse doctor, on a partly failing S3 store,", function()
+describe("pulse doctor, when an S3 store partly fails,", function()
   local why_not = s3_module.why_not()
   local s3
 

@@ -125,7 +125,7 @@ local FAULTS <const> = {
     end,
   },
   {
-    name = "a placement policy that fails closed", nodes = ONE_NODE,
+    name = "a placement policy whose error blocks the placement of shards", nodes = ONE_NODE,
     prepare = function(cluster)
       pulse(cluster, "a", "septum", "create", "orders", "--replicas", "0", "--hyphae", "4")
     end,
@@ -175,7 +175,7 @@ if not helper.build:find "[at]san" then
   }
 end
 
-describe("pulse doctor, on faults of nodes,", function()
+describe("pulse doctor, when a node has a fault,", function()
   it("reports a node that has not joined its cluster as not ready", function()
     local cluster <const> = require("spec.support.cluster").new({ "a", "b" }, { expect = 2 })
     finally(function() cluster:close() end)

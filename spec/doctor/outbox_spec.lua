@@ -81,7 +81,7 @@ describe("pulse doctor", function()
     }
   end)
 
-  it("reports a dead letter that its stream rejects", function()
+  it("reports a failed message that cannot be moved because the dead-letter stream is full", function()
     matrix.run {
       name = "a dead letter that cannot be moved",
       nodes = { "a" },

@@ -177,7 +177,7 @@ local FAULTS = {
   },
 }
 
-describe("pulse doctor, on damaged disks", function()
+describe("pulse doctor, when a node restarts with damaged files,", function()
   for _, fault in ipairs(FAULTS) do
     it("diagnoses " .. fault.name, function() matrix.run(fault) end)
   end

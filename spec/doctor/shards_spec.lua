@@ -113,7 +113,7 @@ local FAULTS = {
   },
 }
 
-describe("pulse doctor, on faults of shards", function()
+describe("pulse doctor, when shards have a fault,", function()
   for _, fault in ipairs(FAULTS) do
     it("diagnoses " .. fault.name, function() matrix.run(fault) end)
   end

@@ -160,7 +160,7 @@ describe("a node that gets SIGTERM", function()
     assert.matches("cannot finish the shutdown: the disk has completed nothing for 10 s", cluster:log "c")
   end)
 
-  it("reports the missing upload and exits with status 1 if its object store hangs", function()
+  it("logs that its last writes were not uploaded, and exits with status 1, if its object store hangs", function()
     local cluster = require("spec.support.cluster").new({ "a" }, { expect = 1 })
     finally(function() cluster:close() end)
     cluster:start({ "a" }, {
@@ -177,7 +177,7 @@ describe("a node that gets SIGTERM", function()
 end)
 
 describe("pulse policy apply", function()
-  it("reports a failed policy's rollback even if a slow disk delays it", function()
+  it("reports that a failing policy was rolled back, even if a slow disk delays the rollback", function()
     local cluster = require("spec.support.cluster").new({ "c" }, { expect = 1 })
     finally(function() cluster:close() end)
     cluster:start({ "c" }, { program = program_with_faulty_disk(cluster) })
@@ -195,7 +195,7 @@ describe("pulse policy apply", function()
   end)
 end)
 
-describe("pulse doctor, on faults of timing", function()
+describe("pulse doctor, when it checks latency and timing,", function()
   for _, fault in ipairs(FAULTS) do
     it("diagnoses " .. fault.name, function() matrix.run(fault) end)
   end

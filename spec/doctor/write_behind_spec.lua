@@ -14,7 +14,8 @@ local function backlog(cluster)
 end
 
 describe("pulse doctor", function()
-  it("diagnoses a cache that is full of unwritten changes because its write-behind writer is closed", function()
+  it("diagnoses a cache that is full of changes because the write-behind handler that should save "
+    .. "them is closed", function()
     matrix.run {
       name = "a closed write-behind writer",
       prepare = function(cluster)

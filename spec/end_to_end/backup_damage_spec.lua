@@ -5,7 +5,7 @@
 local helper = require "spec.support.helper"
 local json = require "mycorrizal.json"
 
-describe("a corrupt object store", function()
+describe("a damaged object store", function()
   local folder, store, node, keys
 
   local function shell(script)
@@ -62,7 +62,8 @@ describe("a corrupt object store", function()
     helper.remove(folder)
   end)
 
-  it("makes backups fail after its directory is replaced, until the operator runs pulse backup claim", function()
+  it("whose directory was replaced makes backups fail until the operator takes ownership with "
+    .. "`pulse backup claim`", function()
     shell("mv store store.old; mkdir store")
     local failed = helper.pulse(node, { "backup", "now" })
     assert.not_equal(0, failed.status)
@@ -84,7 +85,7 @@ describe("a corrupt object store", function()
     assert.equal("first", restored_value())
   end)
 
-  it("gets a new ownership record from the next backup if the old record is corrupt", function()
+  it("gets its corrupt ownership record (which cluster owns the store) replaced by the next backup", function()
     corrupt("store/cluster/1", 40)
     pulse("backup", "now")
     assert.equal(0, offline("backup", "verify").status)
@@ -93,7 +94,8 @@ describe("a corrupt object store", function()
 
   -- In an encrypted object, offset 8 is in the key ID, and offset 40 is in the ciphertext.
   for _, case in ipairs { { "1", 40 }, { "1", 8 }, { "live-*", 8 } } do
-    it(("fails verification until a restore if cluster/%s is corrupt at offset %d"):format(case[1], case[2]), function()
+    it(("fails verification if its object cluster/%s is corrupt at offset %d, "
+      .. "until a forced restore repairs it"):format(case[1], case[2]), function()
       stop()
       corrupt(("$(ls store/cluster/%s)"):format(case[1]), case[2])
       local verified = offline("backup", "verify")
@@ -105,7 +107,7 @@ describe("a corrupt object store", function()
     end)
   end
 
-  it("fails verification if its newest manifests are missing", function()
+  it("fails verification if its newest manifests (the indexes of restore points) are missing", function()
     helper.pause(node.process) -- Otherwise the node could delete a file while cp runs.
     shell("cp -a store/m older")
     node.process:kill "sigcont"
@@ -118,7 +120,7 @@ describe("a corrupt object store", function()
   end)
 
   for _, offset in ipairs { 8, 40 } do
-    it(("restores an earlier point if its newest manifest is corrupt at offset %d"):format(offset), function()
+    it(("still restores an earlier point if its newest manifest is corrupt at offset %d"):format(offset), function()
       local time = json.decode(pulse("backup", "verify", "--json")).time
       pulse("put", "orders", "k", "second")
       start()

@@ -61,7 +61,7 @@ local function survive(lab, break_link)
   return primary, replica, writers
 end
 
-describe("a broken primary-replica link (scripts/testing/lab)", function()
+describe("a primary-replica network link that is cut", function()
   for _, options in ipairs { { "in both directions" }, { "in one direction", "--one-way" } } do
     it(options[1] .. " does not stop writes with min_in_sync=2, and is used again after it heals", function()
       if why_not then return pending(why_not) end

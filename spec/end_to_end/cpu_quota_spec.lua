@@ -64,7 +64,8 @@ describe("nodes with a CPU quota of 0.2 cores (scripts/testing/lab)", function()
     if lab then lab:down() end
   end)
 
-  it("lengthen their leases so that no request fails, and shorten them when the quota is lifted", function()
+  it("lengthen their leases (failure timeouts) so that no request fails, "
+    .. "and shorten them when the quota is lifted", function()
     if why_not then return pending(why_not) end
     lab = lab_module.up(3)
     assert(lab:ask("n1", "septum create", { name = "things" }, { kind = "durable", hyphae = 6, replicas = 2 }))

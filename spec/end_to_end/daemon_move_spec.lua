@@ -31,7 +31,7 @@ describe("a workflow that only one daemon may run", function()
   end)
   after_each(function() fleet:close() end)
 
-  it("resumes at its position when it moves to another daemon and back", function()
+  it("continues where it stopped when it moves to another daemon and back", function()
     local function first_ms()
       local known = fleet:ask("workflow", "positions", "made")
       return known[1] and known[#known].time_ms

@@ -120,7 +120,8 @@ describe("a daemon", function()
     assert.equal(before, count "d1")
   end)
 
-  it("renews its credential, and is rejected with an invalid token, a copied directory or after revocation", function()
+  it("renews its credential, and is rejected if its token is invalid, its data directory is a copy, "
+    .. "or it was revoked", function()
     start_daemon("d1", "none")
     says("d1", "refused: the invitation token is invalid")
     kill "d1"

@@ -78,7 +78,8 @@ describe("a cluster in diskless mode", function()
     assert.matches("paid", cluster:pulse("b", "get", "orders", "o:1").out)
   end)
 
-  it("shuts down if the object store shows a second cluster with the same incarnation number", function()
+  it("shuts down if the object store shows that a second cluster is running with the same incarnation "
+    .. "(restore count)", function()
     cluster:start { "a" }
     helper.write(cluster.folder .. "/bucket/cluster/live-1-0000000000000001", "")
     assert.not_equal(0, cluster:wait_end "a")
@@ -103,7 +104,7 @@ describe("a cluster in diskless mode", function()
     assert.same({ "to this node" }, received)
   end)
 
-  describe("while it is being restored from the object store", function()
+  describe("that is being restored from the object store", function()
     local function open_node()
       return assert(myco.open { name = "app", cluster = "shop", data = cluster.folder .. "/app", diskless = true,
         store = store, store_lease = "2s", timeout = "30s" })
@@ -194,7 +195,9 @@ describe("a cluster in diskless mode", function()
       assert(node:ready "10s")
     end)
 
-    it("stops the client after a restore at the same address", function() check_restore "a" end)
-    it("stops the client after a restore at a different address", function() check_restore "b" end)
+    it("makes the client node fail with EDENIED after the cluster is restored at the "
+      .. "same address", function() check_restore "a" end)
+    it("makes the client node fail with EDENIED after the cluster is restored at a "
+      .. "different address", function() check_restore "b" end)
   end)
 end)

@@ -57,7 +57,7 @@ describe("environment variables", function()
   end)
 
   for _, setting in ipairs { "KEY=%s", "STORE_KEY=%s", "STORE_KEY_FILE=plain,%s", "STORE_KEY=env:%s" } do
-    it("do not print the key in MYCORRIZAL_" .. setting:format "KEY", function()
+    it("do not leak an encryption key into the error message for MYCORRIZAL_" .. setting:format "KEY", function()
       local key = helper.run { "keygen" }.out:match "%S+"
       start(('env MYCORRIZAL_%s "$0" run --name n1 --store file:store'):format(setting:format(key)))
       assert.not_equal(0, status())

@@ -24,7 +24,8 @@ describe("a node that starts for the first time", function()
 
   after_each(function() cluster:close() end)
 
-  it("logs a single summary line for its default policies and features, but one event per feature", function()
+  it("logs one summary line for all default policies and features, "
+    .. "and still records an event for each feature", function()
     local listed = cluster:pulse("a", "events", "--kind", "feature.activated").out
     local _, events = listed:gsub("feature%.activated", "")
     local lines = logged()

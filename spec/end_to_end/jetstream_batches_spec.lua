@@ -137,7 +137,7 @@ describe("JetStream", function()
     assert.equal(10172, clients[2]:publish("sums.a", "", { "Nats-Incr: 1" }).error.err_code)
   end)
 
-  it("republishes the total of a counter, and gives subscribers the increment", function()
+  it("republishes a counter's total, while subscribers of the original subject get the increment", function()
     create("mapped", {
       allow_msg_counter = true, subject_transform = { src = "mapped.*", dest = "mapped.all" },
       republish = { src = ">", dest = "copy.>" },

@@ -79,7 +79,7 @@ describe("after a gossip key rotation,", function()
     assert.equal(key_id("a"), key_id("b"))
   end)
 
-  it("a node leaves its key file unchanged if the file is also its --store-key", function()
+  it("a node does not rewrite its gossip key file if the same file holds its backup key (--store-key)", function()
     local old = secured.mycorrizal("keygen")
     local path = helper.write(cluster.folder .. "/both.key", old)
     local args = { "--key", path, "--store-key", path, "--store", "file:" .. cluster.folder .. "/store" }

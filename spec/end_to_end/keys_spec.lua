@@ -76,7 +76,8 @@ describe("a gossip key rotation", function()
     cluster:close()
   end)
 
-  it("drops no member's gossip, fails no write, survives a restart, and admits no node with an unknown key", function()
+  it("loses no gossip message or write, persists across a restart, "
+    .. "and does not let a node with an unknown key join", function()
     local old = ring("a")[1]
     new_key("new")
     assert.equal(2, cluster:pulse("b", "keys", "install").status)

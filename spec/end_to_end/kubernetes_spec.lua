@@ -135,7 +135,7 @@ describe("the Helm chart", function()
     end
   end)
 
-  it("truncates StatefulSet names to 52 characters as a subchart of a release with a long name", function()
+  it("truncates StatefulSet names to 52 characters when it is a subchart of a release with a long name", function()
     local release = ("r"):rep(53)
     local objects = submit(([[
       mkdir -p parent/charts; cp -r '%s' parent/charts/mycorrizal
@@ -191,7 +191,8 @@ describe("the Helm chart", function()
     assert.not_matches("was read as", install '"1.0"')
   end)
 
-  it("renders without listener TLS if newer values are absent, as in `helm upgrade --reuse-values`", function()
+  it("still renders, with listener TLS off, if the newer values are absent, "
+    .. "as after `helm upgrade --reuse-values`", function()
     local values = "tls.caSecret=ca,daemons.enabled=true,daemons.tokenSecret=token"
     for name in ([[service ingress serviceMonitor networkPolicy serviceAccount podDisruptionBudget commonLabels
       securityContext image.digest tls.extraHosts listeners.redis.tls listeners.control.tls daemons.securityContext
@@ -228,7 +229,7 @@ describe("the Helm chart", function()
     assert.equal(render(5), render(1))
   end)
 
-  describe("once installed,", function()
+  describe("that is installed in a cluster", function()
     local first_sign_in
 
     local function in_pod(script)

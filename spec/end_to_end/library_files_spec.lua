@@ -23,7 +23,7 @@ describe("the built-in Lua files", function()
     return ran.out
   end
 
-  it("are ignored in the build tree in favour of the source files, which may be newer", function()
+  it("are replaced by the source files, which may be newer, when the program runs from the build tree", function()
     local _, path = library.read "mycorrizal/task.lua"
     assert.equal(uv.fs_realpath "lua/mycorrizal/task.lua", uv.fs_realpath(path))
   end)

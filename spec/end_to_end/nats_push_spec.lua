@@ -67,7 +67,8 @@ describe("a JetStream push consumer in a cluster", function()
 
   after_each(function() client:close() end)
 
-  it("delivers nothing until its deliver_group has a member, and then also to other subscribers", function()
+  it("delivers nothing until its deliver_group has a member, "
+    .. "and then also delivers to subscribers outside the group", function()
     local observer <close> = subscribe(1)
     local outsider <close> = subscribe(2, "other")
     add { durable_name = "c", deliver_group = "workers" }
@@ -79,7 +80,7 @@ describe("a JetStream push consumer in a cluster", function()
     expect_all_to_receive { worker, observer, outsider }
   end)
 
-  it("starts delivering to a subscriber on the same node before its creation is confirmed", function()
+  it("delivers to a subscriber on the same node before it confirms the request that created the consumer", function()
     local worker <close> = subscribe(1)
     worker.talk:ask ""
     client:publish(stream, "early")
@@ -87,7 +88,7 @@ describe("a JetStream push consumer in a cluster", function()
     assert.matches("early", worker.talk:ask "UNSUB 9\r\n")
   end)
 
-  it("reports a subscriber on another node in push_bound", function()
+  it("reports push_bound (it has a subscriber) while a subscriber on another node is connected", function()
     add { durable_name = "c" }
     local worker <const> = subscribe(2)
     await_bound(true)

@@ -104,7 +104,8 @@ describe("a JetStream pull request whose client reconnects", function()
   end)
 
   for _, node in ipairs { "b", "c" } do
-    it("gets status 408 on node " .. node .. ", and pauses on the old connection until it answers a PING", function()
+    it("gets status 408 on the new connection to node " .. node .. ", "
+      .. "and delivery to the old connection pauses until that answers a PING", function()
       local old <close> = pull_until_listed("b", "c")
       local new <close> = subscribe(node)
       assert.matches("408", new:receive().headers)

@@ -74,7 +74,7 @@ describe("a custom connector", function()
     assert.equal('{"id":1}\n', written:read "a")
   end)
 
-  it("or a built-in connector fails workflow check if its native library is not installed", function()
+  it("or a built-in one makes `workflow check` fail if the connector's native library is not installed", function()
     local WITHOUT <const> = "MYCORRIZAL_MODULES=no-modules"
     local STEPS <const> = [[
       { "generate" },

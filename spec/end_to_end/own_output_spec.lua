@@ -43,7 +43,7 @@ describe("a workflow whose source path matches its own output file", function()
     ["a link to a directory"] = { "ln -s . here", '"*.jsonl"', "here/{k}.jsonl" },
     ["a link to the file"] = { "mkdir out && ln -s out/a.jsonl link.jsonl", '"*.jsonl"', "out/{k}.jsonl" },
   } do
-    it("rejects a record whose templated output path the source would read through " .. name, function()
+    it("rejects a record if the source would read its templated output path through " .. name, function()
       shell(case[1])
       local log <const> = run("path = " .. case[2], ('path = "%s", template = true'):format(case[3]))
       assert.matches("would read the output", log)

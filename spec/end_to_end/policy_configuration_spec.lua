@@ -55,7 +55,7 @@ describe("a policy", function()
   end)
 
   -- The history has no such entry after an upgrade or a restore.
-  it("applied with pulse survives a restart if the history has no entry from the configuration file", function()
+  it("applied with pulse stays active when the node first restarts with a policy in its configuration file", function()
     node = helper.start_node(folder)
     done("policy", "apply", "persistence/steady", "retain_ms=99999999")
     restart '{ "steady", retain_ms = 60000 }'
@@ -64,7 +64,7 @@ describe("a policy", function()
     assert.equal("sparing", active "persistence")
   end)
 
-  it("from a newer configuration file survives the restart of a node with an older file", function()
+  it("set by a newer configuration file stays active when a node restarts with an older file", function()
     restart '"sparing"'
     local source = done("policy", "show", "persistence/scheduled")
     done("policy", "apply", helper.write(folder .. "/newer.lua", source), "--reason", "set by the configuration 0")
@@ -72,7 +72,8 @@ describe("a policy", function()
     assert.equal("newer", active "persistence")
   end)
 
-  it("applied with pulse survives a restart after the configuration file's entry has left the history", function()
+  it("applied with pulse stays active after a restart if the policy history has dropped the configuration "
+    .. "file's entry", function()
     restart '"sparing"'
     done("-e", ([[for _ = 1, 16 do assert(nodosum:apply_policy("persistence", "live", %q)) end]])
       :format(done("policy", "show", "persistence/steady")))
@@ -80,7 +81,7 @@ describe("a policy", function()
     assert.equal("live", active "persistence")
   end)
 
-  it("that the configuration file misspells is reported by pulse doctor", function()
+  it("whose name is misspelled in the configuration file is reported by pulse doctor", function()
     restart '"stedy"'
     assert.matches("cannot be applied: there is no policy persistence/stedy", pulse("doctor").out)
   end)

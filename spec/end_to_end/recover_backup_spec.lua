@@ -65,7 +65,8 @@ describe("after quorum loss, a recovered node with older data than the backup", 
     cluster = nil
   end)
 
-  it("waits for pulse hypha accept-loss, even across a restart, and then loads the newer backup", function()
+  it("waits, even across a restart, until the operator accepts data loss (accept-loss), "
+    .. "and then loads the backup", function()
     recover()
     for start = 1, 2 do
       if start > 1 then cluster:stop("c", "sigkill") end
@@ -88,7 +89,8 @@ describe("after quorum loss, a recovered node with older data than the backup", 
     assert.equal(21, count "orders")
   end)
 
-  it("does not confuse a new septum with one in the backup that was created while the node was down", function()
+  it("does not confuse a newly created septum with a backed-up septum that was created while the "
+    .. "node was down", function()
     recover()
     cluster:start({ "c" }, { expect = false })
     create("c", "fresh", "object", "0")
@@ -100,7 +102,8 @@ describe("after quorum loss, a recovered node with older data than the backup", 
 
   -- `recover` increments the cluster's incarnation without contacting the store. Until the first manifest is written,
   -- the store records the new incarnation only in the name of the object that reserves the epoch.
-  it("can be restored if it dies after taking over the backup but before writing a manifest", function()
+  it("leaves a restorable backup if it dies after taking ownership of the backup but before writing a "
+    .. "restore point", function()
     if s3_module.why_not() then return pending(s3_module.why_not()) end
     local s3 <const> = s3_module.start()
     finally(function() s3:stop() end)

@@ -78,7 +78,7 @@ describe("the Redis Cluster listener", function()
     assert.equal("*[]", client:ask("function", "list"))
   end)
 
-  it("runs DBSIZE and KEYS over all shards in MULTI, but only as the last commands", function()
+  it("runs DBSIZE and KEYS over all shards inside MULTI, and rejects a write that is queued after them", function()
     local client <const> = start_alone()
     client:send "set a 1\nmulti\nset b 1\ndbsize\nkeys *\n"
     for _ = 1, 5 do assert.matches("^%+", client:read()) end

@@ -194,7 +194,7 @@ describe("two Redis databases on three nodes", function()
     end
   end)
 
-  it("never run a COPY between them within a single database when SWAPDB runs concurrently", function()
+  it("stay distinct as the source and destination of a COPY that races with SWAPDB", function()
     for round = 1, 100 do
       zero:ask("set", "k", "A")
       one:ask("set", "k", "B")
@@ -248,7 +248,8 @@ describe("two Redis databases on three nodes", function()
     end
   end)
 
-  it("both need permissions for SWAPDB, MOVE and COPY, and SWAPDB does not swap the permissions", function()
+  it("deny SWAPDB, MOVE and COPY to a user with access to only one of them, "
+    .. "and do not swap permissions in SWAPDB", function()
     finally(close_cluster)
     one:ask("set", "k", "v")
     pulse("role", "set", "first", "--", "mycel:read:redis0", "mycel:write:redis0")

@@ -18,7 +18,7 @@ describe("with Redis Sentinel, while two nodes fail in turn,", function()
 end)
 
 describe("the Redis Cluster listener", function()
-  it("reports nodes without slots as replicas, so that clients remember them", function()
+  it("reports nodes that own no hash slots as replicas, so that clients keep them in their list of nodes", function()
     local run <close> = failover.new("cluster", 1)
     local function count(subcommand, pattern) return (select(2, run:ask("cluster", subcommand):gsub(pattern, ""))) end
     run:start(run.cluster.names)

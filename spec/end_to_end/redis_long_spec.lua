@@ -47,7 +47,8 @@ describe("long Redis commands", function()
 
   teardown(function() cluster:close() end)
 
-  it("can run longer than the lease and the timeout without a failover, while other writes wait", function()
+  it("can run longer than the primary's lease and the request timeout without causing a failover, "
+    .. "while other writes wait", function()
     local epoch <const> = assert(placement().epoch)
     local runner <close> = resp.connect(addresses[other])
     local writer <close> = resp.connect(addresses[primary])
@@ -93,7 +94,7 @@ describe("long Redis commands", function()
     end
   end)
 
-  it("run the new code of a function whose old code timed out", function()
+  it("that time out in a function are rolled back, and the next call runs the function's replaced code", function()
     local client <close> = resp.connect(addresses[other])
     local function load(body)
       return client:ask("function", "load", "replace",

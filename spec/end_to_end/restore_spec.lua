@@ -4,7 +4,7 @@
 local helper = require "spec.support.helper"
 local json = require "mycorrizal.json"
 
-it("restores an already restored cluster to another store", function()
+it("a cluster that was restored from a backup can be restored again, into another object store", function()
   local folder = helper.new_folder()
   local stores = { "file:" .. folder .. "/first", "file:" .. folder .. "/second" }
 
@@ -45,7 +45,7 @@ for what, begin in pairs {
   ["was recovered from quorum loss"] = { with_store = true, recovered = true },
   ["was first started without an object store"] = { with_store = false, recovered = false },
 } do
-  it("restores a cluster that " .. what, function()
+  it("mycorrizal restore restores the data of a cluster that " .. what, function()
     local folder = helper.new_folder()
     local store, copy = "file:" .. folder .. "/store", "file:" .. folder .. "/copy"
     local data = folder .. "/api-1.myco"

@@ -1,4 +1,4 @@
--- What users with limited permissions cannot do, not even indirectly.
+-- Checks what users with limited permissions cannot do, not even indirectly.
 
 local access <const> = require "mycorrizal.access"
 local client <const> = require "pulse.client"
@@ -41,7 +41,7 @@ describe("a user with limited permissions", function()
 
   teardown(function() cluster:close() end)
 
-  it("cannot fence out a leader by sending a made-up, higher fencing token", function()
+  it("cannot block a leader's writes by sending a made-up, higher fencing token", function()
     user("looker", { "mycel:read:*" })
     -- The made-up token is accepted here, because the election does not exist yet.
     pulse("put", "carts", "fenced", "1", "--fence", "nightly:9000000000000000000")
@@ -102,7 +102,8 @@ describe("a user with limited permissions", function()
     assert.equal(1, cluster:pulse("a", "get", "carts", "count").status) -- the writes were applied
   end)
 
-  it("can import Redis functions from an RDB file with permission, but cannot write them with put", function()
+  it("who may write Redis functions can import them from an RDB file, "
+    .. "but cannot store them with `pulse put`", function()
     local source <const> = "#!lua name=lib\nredis.register_function('f', function() end)"
     local file <const> =
       helper.write(cluster.folder .. "/lib.rdb", "REDIS0010\xf5" .. ("s1"):pack(source) .. "\xff" .. ("\0"):rep(8))

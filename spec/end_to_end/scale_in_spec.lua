@@ -6,7 +6,7 @@ local matrix = require "spec.support.fault_matrix"
 
 local pulse = matrix.pulse
 
-describe("scale-in", function()
+describe("scaling in (removing nodes)", function()
   local cluster
 
   local function start(names)
@@ -32,7 +32,7 @@ describe("scale-in", function()
     assert_all_keys()
   end)
 
-  it("loses no data when all nodes stop, and lets fewer nodes than --expect resume afterwards", function()
+  it("loses no data when all nodes stop, and lets the cluster restart with fewer nodes than --expect", function()
     start { "a", "b", "c" }
     stop_together { "a", "b", "c" }
     cluster:start { "a", "b", "c" }
@@ -53,7 +53,8 @@ describe("scale-in", function()
     assert.matches("there is no member 'x'", cluster:pulse("a", "drain", "x").err, 1, true)
   end)
 
-  it("rejects a drain of the last undrained node, until another drain is cancelled with --undo", function()
+  it("rejects draining the last node that accepts data, until the drain of another node is "
+    .. "cancelled with --undo", function()
     start { "a", "b", "c" }
     assert.is_true(assert(cluster:ask("a", "drain", "b", "--no-wait")).draining)
     assert.is_true(assert(cluster:ask("a", "drain", "c", "--no-wait")).draining)

@@ -122,7 +122,7 @@ describe("a cluster with certificates", function()
     assert.matches("nextUpdate=", shown.out, 1, true)
   end)
 
-  it("is required to listen on a public address, unless --insecure-network is passed", function()
+  it("is required for a node that listens on a public address, unless --insecure-network is passed", function()
     local open = helper.spawn({
       helper.build .. "/bin/mycorrizal", "run", "--name", "x", "--data", cluster.folder .. "/x.myco", "--listen",
       "0.0.0.0:0",

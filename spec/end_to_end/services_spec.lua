@@ -25,7 +25,8 @@ describe("a service registered for discovery", function()
     helper.wait_until(expression, 15, function() return eval(name, expression) == true end)
   end
 
-  it("is found by name and tag from other nodes, round-robin, until it is unhealthy, closed or dead", function()
+  it("is found round-robin by name and tag from other nodes, until it is unhealthy or closed, "
+    .. "or its node dies", function()
     eval("c", "rawset(node, 'seen', {}) "
       .. "rawset(node, 'watch', keep(hypha:watch_services('http', function(offers) "
       .. "local names = {} for i, offer in ipairs(offers) do names[i] = offer.node end "

@@ -37,7 +37,8 @@ return {
     assert.equal(1, holders, ran.out)
   end)
 
-  it("uploads the writes that a scheduled backup policy has deferred before it simulates losing all disks", function()
+  it("with a policy that delays backups uploads the pending writes before it simulates the loss "
+    .. "of all disks", function()
     local ran = helper.run { "sim", "--seconds", "2", "--policy", "persistence/scheduled" }
     assert.equal(0, ran.status, ran.err)
     assert.matches("under persistence/scheduled", ran.out, 1, true)

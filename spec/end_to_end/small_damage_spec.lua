@@ -120,7 +120,8 @@ describe("a single node", function()
     for _ = 1, 2 do assert.matches("the journal has data of a septum", refusal()) end
   end)
 
-  it("cannot run the previous release after new features are activated, and reports no corruption", function()
+  it("refuses a downgrade to the previous release after new features are activated, "
+    .. "without reporting corruption", function()
     cluster:start({ "a" }, { expect = 1, program = releases.previous().program })
     cluster:stop "a"
     start()

@@ -69,7 +69,8 @@ describe("a cluster's object store", function()
     pulse(cluster, "a", "put", "orders", "k1", "w")
   end)
 
-  it("can be switched to a new location with pulse backup release and pulse backup claim", function()
+  it("can be moved by giving up the old location (pulse backup release) and taking the new one (pulse "
+    .. "backup claim)", function()
     start { "a" }
     pulse(cluster, "a", "backup", "release")
     assert.matches("pulse backup claim", has_finding("store_released").advice)
@@ -85,7 +86,7 @@ describe("a cluster's object store", function()
     assert.equal(101, count())
   end)
 
-  it("rejects pulse backup claim while a shard has no running replica", function()
+  it("cannot be taken over with pulse backup claim while a shard has no running replica", function()
     start { "a", "b", "c" }
     cluster:stop("c", "sigkill")
     helper.wait_until("a lost shard", 30, function()
@@ -96,7 +97,8 @@ describe("a cluster's object store", function()
     assert.equal(100, count())
   end)
 
-  it("reports an incomplete restore point after backup claim, until every shard is uploaded again", function()
+  it("reports an incomplete restore point after a takeover (backup claim), "
+    .. "until every shard is uploaded again", function()
     start { "a", "b", "c" }
     pulse(cluster, "a", "backup", "release")
     cluster:stop("c", "sigkill")
@@ -160,7 +162,8 @@ describe("a cluster's object store", function()
     assert.not_matches("incomplete", list.out)
   end)
 
-  it("at a new location fails pulse backup claim until the old stream segments are copied there", function()
+  it("cannot be taken over at a new location (pulse backup claim) until the old stream segments are "
+    .. "copied there", function()
     start { "a" }
     pulse(cluster, "a", "-e", [[
       local stream = assert(cytoplasm:stream("events", { memory = "64KiB", replicas = 0 }))
@@ -176,7 +179,8 @@ describe("a cluster's object store", function()
     assert.matches(" 0 damaged", pulse(cluster, "a", "backup", "verify"))
   end)
 
-  it("restores lost shards after accept-loss, and doctor reports a shard whose objects are unreadable", function()
+  it("restores lost shards once the operator accepts the loss, "
+    .. "and pulse doctor reports a shard whose objects are unreadable", function()
     start { "a", "b", "c" }
     local uploads = ("%s/store/d/%s"):format(cluster.folder, cluster.nodes.c.id)
     lose_c()
@@ -196,7 +200,8 @@ describe("a cluster's object store", function()
     assert.equal(100, count())
   end)
 
-  it("lets accept-loss run without --yes for an unreachable node, but only for a septum with level=object", function()
+  it("restores an unreachable node's shards (accept-loss) without --yes only if the septum uploads every write "
+    .. "(level=object)", function()
     start { "a", "b", "c" }
     pulse(cluster, "a", "septum", "create", "carts", "--replicas", "0", "--hyphae", "8")
     matrix.wait_primary(cluster, "c", "carts")
@@ -208,7 +213,8 @@ describe("a cluster's object store", function()
     assert.matches("%-%-yes", cluster:pulse("a", "hypha", "accept-loss", "carts", "--all-lost").err)
   end)
 
-  it("is ignored by accept-loss --without-store, which restarts an unloadable shard empty", function()
+  it("is ignored by `pulse hypha accept-loss --without-store`, "
+    .. "so a shard whose backup is missing restarts empty", function()
     start { "a", "b", "c" }
     lose_c()
     helper.remove(("%s/store/d/%s"):format(cluster.folder, cluster.nodes.c.id))

@@ -116,7 +116,8 @@ describe("a cluster with a backup", function()
     assert.equal(5, count("later"))
   end)
 
-  it("serves from an outdated data directory while the store is unreachable, and exits when it returns", function()
+  it("runs on an outdated data directory while the object store is unreachable, "
+    .. "and exits once the store is back", function()
     if s3_module.why_not() then return pending(s3_module.why_not()) end
     local s3 = s3_module.start()
     finally(function() s3:stop() end)
@@ -188,7 +189,8 @@ describe("a cluster with a backup", function()
     assert.equal(10, count())
   end)
 
-  it("rejects a voter whose data directory was copied before its last restart, instead of letting it hang", function()
+  it("rejects a voting node that starts from an old copy of its data directory, "
+    .. "instead of letting the node hang", function()
     start { "a", "b", "c" }
     cluster:stop("c", "sigkill")
     shell(("cp -a %s c.old"):format(cluster.nodes.c.data))
@@ -237,7 +239,7 @@ describe("a cluster with a backup", function()
     cluster:start { "a" }
   end)
 
-  it("reports on every node if --cluster differs from the cluster name in the backup", function()
+  it("reports an error on every node if --cluster differs from the cluster name in the backup", function()
     start { "a", "b", "c" }
     kill_all()
     wipe()

@@ -27,7 +27,7 @@ return {
 }
 ]]
 
-describe("a hub-and-spoke topology (cohort-stars)", function()
+describe("a hub-and-spoke topology (the policy cohort-stars)", function()
   local cluster
 
   local function alive()

@@ -125,7 +125,8 @@ describe("a rolling upgrade from a build that supports no feature flags", functi
     verify_writes()
   end)
 
-  it("starts write-behind only after the last node is upgraded, and then passes it every later write", function()
+  it("starts a write-behind handler only after the last node is upgraded, "
+    .. "and then passes every later write to the handler", function()
     local told_path = cluster.folder .. "/told"
     local function begin(name) -- every node registers the handler, but only one node runs it
       assert.equal(0, cluster:pulse(name, "-e", ([[
@@ -210,7 +211,7 @@ describe("a rolling upgrade that adds feature flags numbered above 63", function
     assert.matches("lacks %(?200", cluster:log("d"))
   end)
 
-  it("is reported by pulse doctor with the reason why the features are not active yet", function()
+  it("makes pulse doctor report why the new features are not active yet", function()
     local function finding()
       for _, found in ipairs(json.decode(cluster:pulse("a", "doctor", "--json").out)) do
         if found.code == "features_held" then return found.level .. ": " .. found.finding end

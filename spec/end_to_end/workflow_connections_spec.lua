@@ -47,7 +47,7 @@ describe("a named connection in a node's configuration", function()
     assert.equal(0, helper.stop_node(node))
   end)
 
-  it("must exist, match the step's connector, and cannot be overridden by the step", function()
+  it("is rejected if its name is unknown, it is for another connector, or the step overrides its settings", function()
     local function refuses(sentence, ...)
       local status, said = call("check", ...)
       assert.equal(2, status)

@@ -46,13 +46,14 @@ describe("a workflow's exec step", function()
     assert.matches("in.jsonl:3: in step exec, a record failed: sh: the reply is an array with an element", err, 1, true)
   end)
 
-  it("fails if the program's surplus output line arrives only after the batch was delivered", function()
+  it("fails if its program prints more lines than records, "
+    .. "even if the extra line arrives after the batch was delivered", function()
     local status, _, err = run("sh", echo_except(EXTRA .. '*:4*) sleep 1.5; echo "$line"'))
     assert.equal(1, status)
     assert.matches("the replies of sh are out of step.*must be read again", err)
   end)
 
-  it("fails if the program prints a surplus line while the workflow is stopping", function()
+  it("fails if its program prints an extra output line while the workflow is stopping", function()
     local process <const> = start("sh", echo_except(EXTRA .. '*:4*) cat; echo "$line"'))
     helper.wait_until("the batch", 60, function() return process.out:find '"id":3' end)
     process:kill "sigterm"
@@ -60,14 +61,14 @@ describe("a workflow's exec step", function()
     assert.matches("out of step", process.err)
   end)
 
-  it("detects a surplus output line even if the program then crashes", function()
+  it("detects an extra output line even if the program then crashes", function()
     local program <const> = partner(
       echo_except(EXTRA .. '*:3*) [ -e crashed ] || { : >crashed; exit 3; }; echo "$line"'))
     assert.matches("more lines than it received",
       select(2, program:request { '{"id":1}', '{"id":2}', '{"id":3}', "{}" }))
   end)
 
-  it("detects a surplus output line from the previous batch even if the program then crashes", function()
+  it("detects an extra output line from the previous batch even if the program then crashes", function()
     local program <const> = partner [[
       [ -e crashed ] && exec cat
       read -r first; echo '{"id":100}'; read -r line; echo "$first"; echo "$line"; : >crashed; exit 3]]

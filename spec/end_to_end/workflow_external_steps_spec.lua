@@ -29,7 +29,7 @@ describe("a workflow with an external program as a step", function()
   end)
   after_each(function() helper.remove(folder) end)
 
-  it("outputs the program's replies, and fails only the records on which it crashes twice or hangs", function()
+  it("outputs the program's replies, and fails only the records on which the program crashes twice or hangs", function()
     helper.write(folder .. "/step.sh", [[
       while read -r line; do
         case $line in

@@ -97,7 +97,7 @@ describe("a record that the destination table rejects", function()
     end)
   end
 
-  it("holds back later records with its key in SQLite", function()
+  it("blocks later records with the same key, if the destination is SQLite", function()
     check('"sqlite", path = "shop.db"', "text check (length(name) <= 5)", function(sql)
       local argv = { "sqlite3", "-cmd", ".timeout 10000", folder .. "/shop.db", sql }
       return (helper.run_program(argv).out:gsub("\n$", ""))
@@ -135,7 +135,8 @@ describe("a record that the destination table rejects", function()
     assert.equal(table.concat(expected, "\n") .. "\n", ask "select id from orders order by rowid")
   end)
 
-  it("no longer blocks later records with its key if it is accepted when it is read again after a crash", function()
+  it("stops blocking later records with the same key if the table accepts it when it is read again "
+    .. "after a crash", function()
     local function ask(sql) return helper.run_program({ "sqlite3", folder .. "/shop.db", sql }).out end
     ask "create table orders (id int primary key, name text check (length(name) <= 5))"
     helper.write(folder .. "/orders.lua", [[return { { "file", path = "in.jsonl" },
@@ -153,7 +154,7 @@ describe("a record that the destination table rejects", function()
     helper.wait_until("the next record", 20, function() return ask "select name from orders" == "c\n" end)
   end)
 
-  it("holds back later records with its key in PostgreSQL", function()
+  it("blocks later records with the same key, if the destination is PostgreSQL", function()
     if postgres.why_not() then return pending(postgres.why_not()) end
     local server <close> = postgres.start()
     check(('"postgres", url = %q'):format(server.url), "varchar(5)", function(sql) return server:ask(sql) end)

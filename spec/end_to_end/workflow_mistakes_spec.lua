@@ -42,7 +42,8 @@ describe("a workflow", function()
     write(name, ("return { { 'file', path = %q }, { 'file', path = %q } }"):format(input, output))
   end
 
-  it("preserves lines that another workflow appended to its output, and rejects a restart that drops them", function()
+  it("keeps the lines that another workflow appended to its output file, and rejects --from start, "
+    .. "which would erase them", function()
     define("a.lua", "a.jsonl", "out.jsonl")
     define("b.lua", "b.jsonl", "out.jsonl")
     local log = ""

@@ -180,7 +180,7 @@ describe("a node with workflows", function()
     helper.stop_node(node)
   end)
 
-  it("keeps its leases, and can still be stopped, while a workflow is in an infinite loop", function()
+  it("stays responsive, and can still be stopped, while a workflow is in an infinite loop", function()
     write("orders.lua", "while true do end")
     local node = start(', stop = "500ms"', "--lease", "5s")
     helper.wait_until("the runner to use CPU time", 60, function()

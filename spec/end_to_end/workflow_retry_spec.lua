@@ -64,14 +64,15 @@ describe("a failed workflow record that is retried", function()
     assert.same({ 1, '{"n":[3],"bad":"z"}' }, { #remaining, remaining[1].record })
   end)
 
-  it("needs a second retry as confirmation if `split` has already delivered some of its elements", function()
+  it("is delivered only by a second, confirming retry if `split` has already delivered some of its elements", function()
     start('{"n":[1,0]}\n', '{ "split", field = "n" }', '{ "compute", fields = { n = "2 / n" } }', OUTPUT)
     assert.matches("may repeat the other elements.*divided by zero", retry("0", "2")[1].reason)
     assert.same({}, retry("1,", ""))
     assert.same({ '{"n":1}', '{"n":2}' }, output())
   end)
 
-  it("needs a second retry as confirmation only if an `exec` program has split it into several records", function()
+  it("is delivered only by a second, confirming retry if an `exec` program split it into several records, "
+    .. "and at once otherwise", function()
     helper.write(folder .. "/step.py",
       "import mycorrizal_exec\nmycorrizal_exec.run(lambda row: row.get('list', row))\n")
     start('{"list":[{"n":1},{"n":0}]}\n{"n":0,"is_single":true}\n', '{ "exec", command = { "python3", "step.py" } }',
@@ -143,7 +144,8 @@ describe("a failed workflow record that is retried", function()
     assert.same({ 1, 1 }, { #output "a", #output "b" })
   end)
 
-  it("needs a second retry as confirmation if its key is computed and may overwrite a later record", function()
+  it("is delivered only by a second, confirming retry if a step computes its key, "
+    .. "because it may overwrite a later record", function()
     start('{"n":1,"v":"old","bad":true}\n{"n":1,"v":"new"}\n', FAILS, '{ "format", fields = { id = "n{n}" } }',
       '{ "documents", path = "out", name = "id", content = "v" }')
     local remaining <const> = retry(',"bad":true', "")

@@ -15,7 +15,7 @@ local SOURCE <const> = "{ 'sqlite-changes', path = 'shop.db', tables = { 'users'
 local REPLICA <const> = "{ 'sqlite', path = 'copy.db', table = 'users', key = 'id', create = true }"
 local ROWS <const> = "select id || '|' || name from users order by id"
 
-describe("retrying a failed row change in a workflow", function()
+describe("retrying a database row change that failed in a workflow", function()
   local folder
 
   before_each(function() folder = helper.new_folder() end)
@@ -72,7 +72,7 @@ describe("retrying a failed row change in a workflow", function()
     assert.equal(0, run(...).status)
   end
 
-  it("also releases the later changes of that row, which were held back while other rows continued", function()
+  it("also delivers the later changes of that row, which had waited while other rows continued", function()
     start_shop(SOURCE, BROKEN, REPLICA)
     sqlite("shop.db", "update users set name = 'bad' where id < 3")
     run(SOURCE, BROKEN, REPLICA)
@@ -119,7 +119,8 @@ describe("retrying a failed row change in a workflow", function()
     assert.equal("outdated", states())
   end)
 
-  it("is rejected as outdated after a later change that was too large to hold back has been applied", function()
+  it("is rejected as outdated if a later change of the row was applied because it was too large "
+    .. "to be queued", function()
     local steps <const> = "function(row) if row.name and row.name:find '^bad' then error 'a bad name' end end"
     start_shop(SOURCE, steps, REPLICA)
     sqlite("shop.db", "update users set name = 'bad' where id = 1")
@@ -137,7 +138,8 @@ describe("retrying a failed row change in a workflow", function()
     ["its previous key"] = '{"_op":"update","id":9,"_old":{"id":1},"name":"bad"}\n{"_op":"update","id":9,"name":"%s"}',
     ["a column"] = '{"_op":"update","id":1,"name":"bad"}\n{"_op":"update","id":1,"name":"%s","_unchanged":["n"]}',
   } do
-    it("remains possible if a later change is too large to hold back and depends on " .. name, function()
+    it("remains possible if a later change of the row is too large to be queued, "
+      .. "and depends on " .. name, function()
       local steps <const> = "{ 'file', path = 'in.jsonl' }, %s, " .. REPLICA
       append('{"_op":"insert","id":1,"name":"a"}\n' .. changes:format(("x"):rep(300000)))
       run(steps:format(BROKEN))
@@ -196,7 +198,8 @@ describe("retrying a failed row change in a workflow", function()
     assert.equal("", states())
   end)
 
-  it("is rejected as outdated for a plain record whose key was written again, even in the same batch", function()
+  it("is rejected as outdated for an ordinary (non-CDC) record whose key was written again, "
+    .. "even in the same batch", function()
     local steps <const> = "{ 'file', path = 'in.jsonl' }, %s, { 'rename', fields = { n = 'id' } }, " .. REPLICA
     append '{"n":1,"name":"bad"}\n{"n":1,"name":"b"}\n{"n":2,"name":"bad"}\n{"n":3,"name":"bad"}'
     run(steps:format(BROKEN))
@@ -208,7 +211,8 @@ describe("retrying a failed row change in a workflow", function()
     assert.equal("outdated outdated", states())
   end)
 
-  it("releases all later changes of a table whose key is unknown, even after a crash", function()
+  it("also delivers the table's later changes, which all wait if the table's key is unknown, "
+    .. "even across a crash", function()
     local steps <const> = "{ 'file', path = 'in.jsonl' }, %s, { 'sqlite', path = 'copy.db' }"
     local change <const> = '{"_op":"update","_table":"%s","id":1,"name":"%s"}'
     sqlite("copy.db", "create table users (id integer primary key, name); create table teams (id primary key, name)")

@@ -44,7 +44,8 @@ describe("a workflow", function()
   before_each(function() folder = helper.new_folder() end)
   after_each(function() helper.remove(folder) end)
 
-  it("passes bytes, datetime and Decimal values to Python steps that can also use them as str or float", function()
+  it("passes bytes, datetime and Decimal values to a Python step, "
+    .. "which can also use a datetime as str and a Decimal as float", function()
     if parquet.why_not() then return pending(parquet.why_not()) end
     parquet.python(folder, [[
       import datetime, decimal, pyarrow, pyarrow.parquet

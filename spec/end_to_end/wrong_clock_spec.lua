@@ -1,4 +1,4 @@
--- A single node that is started with a wall clock that is a year ahead.
+-- Tests a single node that is started with a wall clock that is a year ahead.
 
 local cluster_module <const> = require "spec.support.cluster"
 local helper <const> = require "spec.support.helper"
@@ -48,7 +48,8 @@ describe("a node whose clock was a year ahead", function()
     assert.matches("^set back 0 shards", pulse("clock", "reset"))
   end)
 
-  it("has the writes made during that time restored by restore --at 0s", function()
+  it("recovers the writes made with the wrong clock when it is restored to the latest point "
+    .. "(restore --at 0s)", function()
     local store <const> = { "--store", "file:" .. cluster.folder .. "/store" }
     cluster:start({ "a" }, { args = store })
     pulse("septum", "create", "orders", "--level", "object", "--shards", "1")

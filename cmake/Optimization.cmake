@@ -28,7 +28,7 @@ set(MYCO_SOURCES_RARELY_RUN
   "core/stream/(compaction|dead_letters|erasure|inspect|maintenance|missing_segments|open|partition_rebuild|scrub)"
   "core/stream/segment_(deletion|files|handover|reads|size|upload)"
   "core/stream/(delete_and_purge|removed_ids|segments\\.|subject_index_build|unsealed_copy)"
-  "core/stream/(group_store|hooks|message_ttl|query|trim_and_retention)")
+  "core/stream/(group_persistence|hooks|message_ttl|query|trim_and_retention)")
 
 # Every local get uses the thread-local variables of these files. The initial-exec model would be fastest, but dlopen() then
 # fails once glibc's small reserve is used up. TLS descriptors, which ARM64 has by default, cost three more instructions.

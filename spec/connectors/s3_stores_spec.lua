@@ -5,7 +5,7 @@ package.path = package.path:find("./modules/?.lua", 1, true) and package.path
 
 local aws_mock <const> = require "spec.support.aws_mock"
 local destination <const> = require "connectors.s3.destination"
-local read_ahead <const> = require "connectors.s3.read_ahead"
+local ranged_reads <const> = require "connectors.s3.ranged_reads"
 local record <const> = require "mycorrizal.record"
 local source <const> = require "connectors.s3.source"
 local upload <const> = require "connectors.s3.upload"
@@ -84,9 +84,9 @@ describe("an object in an S3-compatible store", function()
   end)
 
   it("becomes a failed record if it is very large and the store does not support range requests", function()
-    local limit <const> = read_ahead.UNRANGED_BYTES_MAX
-    finally(function() read_ahead.UNRANGED_BYTES_MAX = limit end)
-    read_ahead.UNRANGED_BYTES_MAX = 1 << 20
+    local limit <const> = ranged_reads.UNRANGED_BYTES_MAX
+    finally(function() ranged_reads.UNRANGED_BYTES_MAX = limit end)
+    ranged_reads.UNRANGED_BYTES_MAX = 1 << 20
     assert.matches("does not serve a.jsonl in ranges", (select(2, read { text = lines(LARGE), quirk = "unranged" })))
     assert.equal(LARGE, (read { text = lines(LARGE), quirk = "transcoded", gzip = true }))
   end)

@@ -15,7 +15,7 @@ local RELEASED <const> = [[
   prefix_follower pretty_print protobuf redact septum_spec session_resources shard_listing stream_partitions
   stream_queries unknown_options access.right admin.locals command.overwrite_rights workflow.engine.progress
   workflow.supervisor.stall_memory workflow.failures.transient_errors command.scheduling
-  workflow.engine.live_samples
+  workflow.engine.live_samples admin.connection_limit command.event_log
 ]]
 
 describe("a renamed Lua module", function()

@@ -90,7 +90,7 @@ local FILES <const> = {
   { "dlq" },
   { "policy" },
   { "policy_status", "policy" },
-  { "event_log", "events log" },
+  { "show_logs", "events log" },
   { "topology" },
   { "services" },
   { "tasks" },

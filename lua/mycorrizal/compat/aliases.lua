@@ -22,7 +22,8 @@ local M <const> = {
   audit = "admin.audit", reference = "admin.api_reference", requests = "admin.requests",
   rights = "admin.required_rights", session = "admin.repl_session", tunnel = "admin.tunnel", ["io.admin"] = "admin",
   ["access.right"] = "access.permissions", ["admin.locals"] = "admin.repl_locals",
-  ["command.overwrite_rights"] = "command.authorize_replace",
+  ["command.overwrite_rights"] = "command.authorize_replace", ["command.event_log"] = "command.show_logs",
+  ["admin.connection_limit"] = "admin.limits",
 
   dns = "io.dns_message", ["io.files"] = "io.directory", ["io.frame"] = "io.admin_frame", ["io.host"] = "io.connect",
   ["io.lines"] = "io.rotating_log", ["io.secured"] = "io.tls", ["io.stream"] = "io.socket",

@@ -9,7 +9,7 @@ local format_detection <const> = require "mycorrizal.connector.format_detection"
 local loop <const> = require "mycorrizal.io.loop"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local parquet_spool <const> = require "mycorrizal.connector.parquet_spool"
-local read_ahead <const> = require "connectors.s3.read_ahead"
+local ranged_reads <const> = require "connectors.s3.ranged_reads"
 local record <const> = require "mycorrizal.record"
 local s3_client <const> = require "connectors.s3.client"
 local task <const> = require "mycorrizal.task"
@@ -79,7 +79,7 @@ function M.open(options, context)
     batch = context.engine:batch(), turn = position and position.turn or 0, listed_ms = -math.huge, cast = cast_steps,
     finder = discovery.new(client, options.prefix or bucket_address.prefix, options, position, context.log),
   }
-  self.prefetcher = read_ahead.new(client, function(object) return self.finder:object_after(object) end)
+  self.prefetcher = ranged_reads.new(client, function(object) return self.finder:object_after(object) end)
   if stop and (not position or M.before(position, stop)) then self.finder:queue_redeliveries(stop) end
   if position and position.key then start_object(self, position, position) end
   self.is_skipping = context.start == "now" and not position

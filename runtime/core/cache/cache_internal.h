@@ -6,7 +6,7 @@
 struct core_cache {
     struct myco_list loaders;        /* the registered loaders (read_through.c) */
     struct myco_list writers;        /* write_behind.c */
-    struct myco_list writer_flushes; /* write_behind_flush.c */
+    struct myco_list writer_flushes; /* write_behind_shutdown.c */
     uint64_t no_flush_until_ms;
 };
 /* Collects a writer's unwritten changes from all shards. */

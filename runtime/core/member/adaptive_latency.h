@@ -78,7 +78,7 @@ bool core_clock_compare(struct myco_core *core);
 int64_t core_wall_clock_error_ms(const struct myco_core *core);
 uint64_t core_shards_ahead_ms(const struct myco_core *core);
 
-/* Implemented in disk_health.c. */
+/* Implemented in disk_stalls.c. */
 void core_disk_health_open(struct myco_core *core);
 void core_disk_health_close(struct myco_core *core);
 void core_disk_health_tick(struct myco_core *core);

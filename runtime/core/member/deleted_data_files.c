@@ -1,5 +1,5 @@
 /* Detects deleted data files. Writes to them would succeed, so after each sync the node checks that
- * its open files still have their names. Idle nodes sync too (disk_health.c).
+ * its open files still have their names. Idle nodes sync too (disk_stalls.c).
  *
  * The node keeps running after such a loss, because its memory may hold a shard's last replica,
  * which only a graceful shutdown or a backup can save. */

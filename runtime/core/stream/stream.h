@@ -5,7 +5,7 @@
  *     'm' offset     a message (stream/message_codec.h); offsets are assigned as 1, 2, 3, …
  *     'h'            u64: the first retained offset, once messages have been dropped
  *     'e'            u64: the highest offset that was the newest when its message was deleted
- *     'g', 'c' …     the state of a consumer group (group_store.h)
+ *     'g', 'c' …     the state of a consumer group (group_persistence.h)
  *     's'            u64: the messages up to this offset are in segments (segments.h)
  *     't' offset     the record of a segment (stream/segment.h)
  *     'r' offset     a tombstone: messages that were removed from segments (delete_and_purge.c)
@@ -286,7 +286,7 @@ void core_partition_on_commit(struct core_replica *replica, const struct myco_wr
 void myco_core_stream_open(struct myco_core *core, const char *name, const char *spec,
     unsigned timeout_ms, myco_result_cb cb, void *data);
 
-/* ── For the test kit (consumer_polls.c) ── */
+/* ── For the test kit (consumer_test_kit.c) ── */
 
 /* Returns a number that changes with each write to a stream's replica on this node. */
 uint64_t core_streams_count_writes(struct myco_core *core);

@@ -6,7 +6,7 @@
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
 #include "core/stream/deduplication.h"
-#include "core/stream/group_store.h"
+#include "core/stream/group_persistence.h"
 #include "core/stream/storage_state.h"
 #include "core/stream/stream.h"
 #include "core/stream/wakeups.h"

@@ -1,5 +1,5 @@
-/* The stored state of a consumer group: see group_store.h. */
-#include "core/stream/group_store.h"
+/* The stored state of a consumer group: see group_persistence.h. */
+#include "core/stream/group_persistence.h"
 
 #include <string.h>
 

@@ -27,7 +27,7 @@ local msgpack <const> = require "mycorrizal.msgpack"
 local remote_commands <const> = require "mycorrizal.fleet.remote_commands"
 local task <const> = require "mycorrizal.task"
 
-local M <const> = {}
+local M <const> = { DAEMONS_MAX = 5000 } -- per control node; each daemon holds one connection and one long poll
 
 local HOLD_MS <const>, HOLD_BRIEFLY_MS <const> = 15000, 1000 -- longest wait of a poll; some proxies give up at 20 s
 local POLL_CHECK_INTERVAL_MS <const> = 500

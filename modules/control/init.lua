@@ -13,6 +13,7 @@ local authentication <const> = require "control.authentication"
 local backoff <const> = require "mycorrizal.backoff"
 local command <const> = require "mycorrizal.command"
 local core <const> = require "mycorrizal.core"
+local daemon_endpoints <const> = require "control.daemon_endpoints"
 local error_response <const> = require "control.error_response"
 local fleet_upkeep <const> = require "control.fleet_upkeep"
 local handle_call <const> = require "control.handle_call"
@@ -209,7 +210,7 @@ return {
     sso_settings, option_error, option_code = oidc_settings.from_options(options, proxy)
     if sso_settings == nil then return nil, option_error, option_code end
     local server, message, code = http.serve {
-      connections = 5000, requests = 5000, -- each daemon holds one connection and one long poll
+      connections = daemon_endpoints.DAEMONS_MAX, requests = daemon_endpoints.DAEMONS_MAX,
       listen = options.listen, certificate = has_tls and options.certificate or nil,
       key = has_tls and options.key or nil,
     }

@@ -10,6 +10,7 @@ local daemon_replies <const> = require "control.daemon_replies"
 local daemon_websocket <const> = require "control.daemon_websocket"
 local data_route_table <const> = require "control.data_route_table"
 local json_response <const> = require "control.json_response"
+local status_report <const> = require "mycorrizal.daemon.status_report"
 local workflow_tap_feed <const> = require "control.workflow_tap_feed"
 
 local M <const> = {}
@@ -95,7 +96,7 @@ local function daemon_routes(node)
       "POST", "/daemons/:name/link",
       "Reports a daemon's status, and waits for changes to its assignments (long polling).",
       function(request) return handlers:handle_poll(request) end, auth = "daemon",
-      limits = { body = "1MiB", patience = "50s" },
+      limits = { body = status_report.SIZE_MAX, patience = "50s" },
     },
     {
       "POST", "/daemons/:name/asks/:id",

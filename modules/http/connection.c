@@ -6,10 +6,9 @@
 #include "base/mem.h"
 #include "http/response.h"
 
-#define WRITE_SIZE_MAX         (32 * 1024) /* Largest single write */
-#define UNSENT_LOW_WATER_BYTES (64 * 1024) /* Unsent bytes below which the handler resumes */
-#define CLOSE_LINGER_MS        1000
-#define STATUS_LINE_START      "HTTP/1.1 "
+#define WRITE_SIZE_MAX    (32 * 1024) /* Largest single write */
+#define CLOSE_LINGER_MS   1000
+#define STATUS_LINE_START "HTTP/1.1 "
 /* Bytes per ms. A client that stays below this rate for a whole timeout is disconnected. */
 #define BYTES_PER_MS_MIN 1
 
@@ -38,7 +37,7 @@ static void record_sent_bytes(struct http_output *output, size_t size)
     output->sent_bytes += size;
     if (!exchange) return;
     size_t unsent_before = atomic_fetch_sub(&exchange->unsent_bytes, size);
-    if (unsent_before - size < UNSENT_LOW_WATER_BYTES &&
+    if (unsent_before - size < HTTP_UNSENT_LOW_WATER &&
         atomic_exchange(&exchange->wants_writable, false))
         /* If the inbox is closed, no handler waits for the event. */
         (void)http_inbox_post(exchange->inbox, HTTP_EVENT_WRITABLE, exchange);

@@ -17,7 +17,6 @@
 
 #define INBOX_METATABLE    "mycorrizal.http.desk"
 #define EXCHANGE_METATABLE "mycorrizal.http.exchange"
-#define UNSENT_HIGH_WATER  ((size_t)256 * 1024) /* Unsent bytes above which the handler waits */
 
 MYCO_API int luaopen_http(lua_State *L);
 
@@ -242,7 +241,7 @@ static int send_chunk(lua_State *L)
                       .closes_connection = responder->closes_connection,
                       .allows_comment = responder->is_event_stream && ends_line});
     atomic_store(&exchange->wants_writable, true);
-    lua_pushboolean(L, atomic_load(&exchange->unsent_bytes) < UNSENT_HIGH_WATER);
+    lua_pushboolean(L, atomic_load(&exchange->unsent_bytes) < HTTP_UNSENT_HIGH_WATER);
     return 1;
 }
 

@@ -4,7 +4,9 @@
 #include "base/buf.h"
 #include "http/request_head.h"
 
-#define HTTP_LENGTH_STREAMED SIZE_MAX
+#define HTTP_LENGTH_STREAMED   SIZE_MAX
+#define HTTP_UNSENT_HIGH_WATER ((size_t)256 * 1024) /* Bytes at which a streaming handler waits */
+#define HTTP_UNSENT_LOW_WATER  ((size_t)64 * 1024)  /* Bytes below which it resumes */
 
 /* Writes the status line and headers of the response to the request `head`. `headers` has
  * additional "Name: value" lines, each ending in CRLF. `length` is the body's size, or

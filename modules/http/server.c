@@ -32,6 +32,11 @@ void http_server_unref(struct http_server *server)
     myco_free(server);
 }
 
+bool http_server_add_connection(struct http_server *server)
+{
+    return atomic_fetch_add(&server->connection_count, 1) < server->connections_max;
+}
+
 bool http_server_add_buffered(struct http_server *server, ptrdiff_t size)
 {
     return atomic_fetch_add(&server->buffered_bytes, (size_t)size) + (size_t)size <=

@@ -67,5 +67,6 @@ int http_thread_start(
 /* Ends the thread if the server is closing and has no sockets. */
 void http_thread_stop_if_drained(struct http_server *server);
 
+bool http_server_add_connection(struct http_server *server); /* False if it exceeds the limit. */
 void http_socket_accept(struct http_server *server);
 void http_socket_close(struct http_socket *socket);

@@ -237,8 +237,7 @@ static void open_connection(struct http_socket *socket)
         myco_os_ip_text(peer.family, peer.ip, connection->client_address);
     uv_tcp_nodelay(&socket->tcp, 1);
     if (server->tls) socket->tls = listener_session_new(server->tls);
-    connection->is_rejected =
-        atomic_fetch_add(&server->connection_count, 1) >= server->connections_max;
+    connection->is_rejected = !http_server_add_connection(server);
     if (connection->is_rejected) atomic_fetch_add(&server->rejected_count, 1);
     http_connection_open(connection, server, socket);
     http_socket_set_reading(socket, true);

@@ -20,7 +20,6 @@ local describe <const>, load_consumer <const> = consumer_info.describe, consumer
 
 local M <const> = {}
 
-local CONSUMERS_MAX <const> = 16384 -- per stream or bucket
 local FIRST_DELIVERY_POLL_COUNT_MAX <const> = 500
 local IMMUTABLE_FIELDS <const> = {
   "deliver_policy", "opt_start_seq", "opt_start_time", "ack_policy", "durable_name", "flow_control", "idle_heartbeat",
@@ -164,8 +163,7 @@ end
 local function add_consumer(request, consumer)
   local source <const>, septum <const> = request.source, request.jetstream.catalog:metadata()
   local consumer_count <const> = must(septum:count(source.key)) - (source.metadata and 1 or 0)
-  local limit <const> = source.config.max_consumers
-  if consumer_count >= math.min(limit > 0 and limit or CONSUMERS_MAX, CONSUMERS_MAX) then raise "consumers" end
+  if request.jetstream.registry.is_full(consumer_count, source.config.max_consumers) then raise "consumers" end
   check_work_queue(request, consumer)
   local is_ephemeral_group <const> = consumer.is_group and not consumer.config.durable_name
   -- Deleting an ephemeral consumer deletes its group, so adopting an existing group needs the permission `manage`.

@@ -15,6 +15,7 @@ local wire <const> = require "nats.wire"
 
 local finally <const>, must <const> = api_errors.finally, api_errors.must
 
+local CONSUMERS_MAX <const> = 16384 -- per stream or bucket
 local SHUTDOWN_SAVE_MS <const> = 3000 -- The longest time for which saving positions delays a shutdown.
 
 ---@class nats.consumer_registry
@@ -72,6 +73,10 @@ function ConsumerRegistry:count_consumers(id)
   for key in pairs(self.metadata) do consumer_count = consumer_count + (key:find(pattern) and 1 or 0) end
   return consumer_count
 end
+
+--- Returns whether a stream or bucket with `count` consumers has reached its `max_consumers` or the fixed limit.
+---@type fun(count: integer, limit: integer): boolean
+function ConsumerRegistry.is_full(count, limit) return count >= CONSUMERS_MAX or limit > 0 and count >= limit end
 
 --- Returns the name of the consumer that owns a consumer group.
 ---@param stream string

@@ -2,6 +2,8 @@
  * Retry delays start at 20 ms and double up to a second. Jitter shortens each by up to half, so
  * that nodes that were disconnected together do not reconnect together. One timer serves all
  * peers. */
+#include <string.h>
+
 #include "base/backoff.h"
 #include "base/descriptors.h"
 #include "base/err.h"
@@ -11,6 +13,19 @@
 #include "platform/uv_errno.h"
 
 #define LISTEN_BACKLOG 128
+
+/* Returns whether too many handshakes are pending, in total or from this connection's address. */
+static bool exceeds_handshake_limits(const struct myco__conn *conn)
+{
+    const struct myco_net *net = conn->net;
+    unsigned same_addr_conn_count = 0;
+    if (net->incoming_count >= net->options.incoming_max) return true;
+    if (net->incoming_count < net->options.incoming_per_addr_max) return false;
+    MYCO_LIST_EACH_OF (const struct myco__conn, other, &net->conns, link)
+        same_addr_conn_count += myco__conn_is_being_accepted(other) &&
+                                memcmp(other->addr.ip, conn->addr.ip, sizeof conn->addr.ip) == 0;
+    return same_addr_conn_count >= net->options.incoming_per_addr_max;
+}
 
 static void on_incoming(uv_stream_t *listener, int status)
 {
@@ -27,7 +42,7 @@ static void on_incoming(uv_stream_t *listener, int status)
     int address_size = sizeof from;
     if (uv_tcp_getpeername(&conn->tcp, (struct sockaddr *)&from, &address_size) == 0)
         (void)myco_addr_from_sockaddr(&conn->addr, &from); /* A TCP socket has an IP address. */
-    if (myco__conn_exceeds_limits(conn)) {
+    if (exceeds_handshake_limits(conn)) {
         myco__conn_refuse(conn, MYCO_NET_REFUSED_TOO_MANY, "");
         return;
     }

@@ -8,8 +8,6 @@
  *
  * Timeouts count the ticks of a running loop, and not clock time. So a process that was stopped for
  * a minute sees only one tick, reads its sockets, and declares no peer dead. */
-#include <string.h>
-
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/fault_injection.h"
@@ -25,7 +23,7 @@
 #define LINGER_TICKS_MAX     2
 #define TLS_HANDSHAKE_RECORD 22
 
-static bool is_in_incoming_handshake(const struct myco__conn *conn) /* Limited by `incoming_max`. */
+bool myco__conn_is_being_accepted(const struct myco__conn *conn)
 {
     bool in_handshake = conn->state == MYCO__CONN_HANDSHAKE || conn->state == MYCO__CONN_WAITING;
     return in_handshake && !conn->is_outbound;
@@ -35,23 +33,10 @@ void myco__conn_set_state(struct myco__conn *conn, enum myco__conn_state state)
 {
     if (conn->state == MYCO__CONN_SERVING_CALLS)
         myco_map_del(&conn->net->call_conns, conn->call_request_id);
-    conn->net->incoming_count -= is_in_incoming_handshake(conn);
+    conn->net->incoming_count -= myco__conn_is_being_accepted(conn);
     conn->state = state;
     conn->state_ticks = 0;
-    conn->net->incoming_count += is_in_incoming_handshake(conn);
-}
-
-/* Returns whether too many handshakes are pending, in total or from this connection's address. */
-bool myco__conn_exceeds_limits(const struct myco__conn *conn)
-{
-    const struct myco_net *net = conn->net;
-    unsigned same_addr_conn_count = 0;
-    if (net->incoming_count >= net->options.incoming_max) return true;
-    if (net->incoming_count < net->options.incoming_per_addr_max) return false;
-    MYCO_LIST_EACH_OF (const struct myco__conn, other, &net->conns, link)
-        same_addr_conn_count += is_in_incoming_handshake(other) &&
-                                memcmp(other->addr.ip, conn->addr.ip, sizeof conn->addr.ip) == 0;
-    return same_addr_conn_count >= net->options.incoming_per_addr_max;
+    conn->net->incoming_count += myco__conn_is_being_accepted(conn);
 }
 
 struct myco__conn *myco__conn_new(struct myco_net *net, bool dialled)

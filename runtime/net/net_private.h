@@ -156,8 +156,8 @@ void myco__conn_send_goodbye(struct myco__conn *conn, uint8_t reason);
 void myco__conn_dismiss(struct myco__conn *conn, uint8_t goodbye, enum myco_down_reason reason);
 void myco__conn_close(struct myco__conn *conn); /* Does not call on_down. */
 void myco__conn_tick(struct myco__conn *conn);
-bool myco__conn_exceeds_limits(const struct myco__conn *conn);
-bool myco__conn_is_closing(const struct myco__conn *conn); /* Lingering or closed. */
+bool myco__conn_is_being_accepted(const struct myco__conn *conn); /* Limited by `incoming_max`. */
+bool myco__conn_is_closing(const struct myco__conn *conn);        /* Lingering or closed. */
 
 /* peer.c: the handshake that chooses a peer's main connection, and the peer events. */
 struct myco__peer *myco__peer_get(struct myco_net *net, uint64_t id);

@@ -11,7 +11,7 @@
 #define MYCO__INTERESTS_PER_PEER_MAX 524288 /* Per peer. More are ignored, and logged. */
 #define MYCO__SEEN_FENCE_NAMES_MAX   4096   /* The least recently seen name is evicted. */
 #define MYCO__SEEN_MESSAGE_IDS_MAX   65536 /* For deduplication. Beyond it, the oldest is evicted. */
-#define MYCO__QUEUE_GROUPS_MAX       128   /* Per peer, for one message. More fail with EFULL. */
+#define MYCO__QUEUE_GROUPS_MAX       128   /* Per peer, for one message. More give ETOOBIG. */
 #define MYCO__QUEUE_BYTES_MAX        (64 * 1024 * 1024) /* Undelivered bytes. More get EFULL. */
 #define MYCO__FORCED_EXCESS_MAX      (8 * 1024 * 1024)  /* See MYCO_BUS_FORCED. */
 
@@ -296,8 +296,6 @@ void myco__choose_local_subscribers(
     struct myco_bus *bus, struct myco_slice subject, bool plain, bool all_groups);
 /* Returns true if the chosen subscriptions have capacity for the message. */
 bool myco__can_deliver(const struct myco_bus *bus, const struct myco_msg *msg);
-/* Removes the chosen subscriptions that cannot take even a forced message, and reports the gap. */
-void myco__skip_overfull_choices(struct myco_bus *bus);
 /* Removes from bus->chosen the members of queue groups that get the message on another node. */
 void myco__drop_remotely_served_choices(struct myco_bus *bus);
 int myco__deliver_deferred(struct myco_bus *bus, const struct myco_msg *msg); /* 0 or ENOMEM. */
@@ -321,6 +319,8 @@ bool myco__slow_subscriber_try_deliver(
 void myco__slow_report_gap(struct myco_bus *bus, struct myco_bus_sub *sub, uint64_t missed);
 /* Counts a message that the subscription does not get, and reports the gap. */
 void myco__slow_skip_message(struct myco_bus *bus, struct myco_bus_sub *sub);
+/* Removes the chosen subscriptions that cannot take even a forced message, and reports the gap. */
+void myco__skip_overfull_choices(struct myco_bus *bus);
 
 /* ── flow_control.c ── */
 

@@ -10,7 +10,6 @@
 #include "pubsub/bus_internal.h"
 
 #include "base/assert.h"
-#include "base/numbers.h"
 
 #define SUBS_ON_STACK_MAX 16
 
@@ -120,26 +119,6 @@ bool myco__can_deliver(const struct myco_bus *bus, const struct myco_msg *msg)
     }
     return !subs_without_window ||
            bus->queue_bytes + delivery_size(msg, subs_without_window) <= MYCO__QUEUE_BYTES_MAX;
-}
-
-static bool is_overfull(const struct myco_bus *bus, const struct myco_bus_sub *sub)
-{
-    if (!sub->window) return bus->queue_bytes > MYCO__QUEUE_BYTES_MAX + MYCO__FORCED_EXCESS_MAX;
-    return sub->blocked &&
-           saturating_sub(sub->waiting_bytes, sub->waiting_max) > MYCO__FORCED_EXCESS_MAX;
-}
-
-void myco__skip_overfull_choices(struct myco_bus *bus)
-{
-    size_t kept_count = 0;
-    for (size_t i = 0; i < bus->chosen.count; i++) {
-        struct myco_bus_sub *sub = bus->chosen.items[i];
-        if (is_overfull(bus, sub))
-            myco__slow_skip_message(bus, sub);
-        else
-            bus->chosen.items[kept_count++] = sub;
-    }
-    bus->chosen.count = kept_count;
 }
 
 static void enqueue_delivery(struct myco_bus *bus, struct myco__delivery *delivery)

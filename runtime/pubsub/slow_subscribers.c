@@ -21,6 +21,7 @@
 #include "base/assert.h"
 #include "base/byte_window.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 
 #define DEFAULT_WAITING_BYTES_MAX (16 * 1024 * 1024)
 #define WINDOW_BYTES_MAX          (2 * 1024 * 1024)
@@ -281,6 +282,26 @@ void myco__slow_skip_message(struct myco_bus *bus, struct myco_bus_sub *sub)
 {
     count_dropped(bus, sub, 1);
     myco__slow_report_gap(bus, sub, 1);
+}
+
+static bool is_overfull(const struct myco_bus *bus, const struct myco_bus_sub *sub)
+{
+    if (!sub->window) return bus->queue_bytes > MYCO__QUEUE_BYTES_MAX + MYCO__FORCED_EXCESS_MAX;
+    return sub->blocked &&
+           saturating_sub(sub->waiting_bytes, sub->waiting_max) > MYCO__FORCED_EXCESS_MAX;
+}
+
+void myco__skip_overfull_choices(struct myco_bus *bus)
+{
+    size_t kept_count = 0;
+    for (size_t i = 0; i < bus->chosen.count; i++) {
+        struct myco_bus_sub *sub = bus->chosen.items[i];
+        if (is_overfull(bus, sub))
+            myco__slow_skip_message(bus, sub);
+        else
+            bus->chosen.items[kept_count++] = sub;
+    }
+    bus->chosen.count = kept_count;
 }
 
 void myco_bus_set_queue_limit(struct myco_bus_sub *sub, enum myco_slow slow, size_t waiting_max)

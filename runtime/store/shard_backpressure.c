@@ -1,4 +1,4 @@
-/* Backpressure for members that are catching up, and for snapshots.
+/* Backpressure for uncommitted writes, for members that are catching up, and for snapshots.
  *
  * Commits do not wait for a joining member, so writes could outrun it forever. To prevent that, the
  * log keeps the records that it needs, and writes fail with EFULL (callers retry) while it is
@@ -26,6 +26,9 @@ static uint64_t catch_up_offset(const struct myco_shard *shard, const struct myc
 
 bool myco__backpressure_blocks_writes(struct myco_shard *shard)
 {
+    size_t pending_size = shard->log.pending_size + shard->completions_bytes;
+    if (MYCO_LIMIT_REACHED(UNCOMMITTED_BYTES, pending_size >= shard->options.pending_size_max))
+        return true;
     for (size_t i = 0; i < shard->member_count; i++) {
         struct myco__member *member = shard->members[i];
         const struct myco__full_sync *sync = &member->full_sync;

@@ -12,7 +12,7 @@
  *     shard_receipts.c        the results of recent writes, by client
  *     shard_edit.c            edits of containers
  *     shard_members.c         the primary's commit index and changes of the replica set
- *     shard_backpressure.c    backpressure for members that are catching up
+ *     shard_backpressure.c    backpressure for uncommitted writes, and members that catch up
  *     shard_primary.c         the primary's side of the replication protocol
  *     shard_follower.c        the follower's side of the replication protocol
  *     shard_read_lease.c      leases under which replicas serve reads
@@ -530,7 +530,7 @@ void myco__member_update_joining(
 uint64_t myco__members_retention_offset(const struct myco_shard *shard);
 
 /* ── shard_backpressure.c ── */
-/* Returns true if writes must wait for a member or a snapshot that is behind. */
+/* Returns true if writes must wait for commits, or for a member or a snapshot that is behind. */
 bool myco__backpressure_blocks_writes(struct myco_shard *shard);
 void myco__pace_trim_log(struct myco_shard *shard); /* Frees the records that nobody needs. */
 void myco__pace_note_progress(

@@ -2,7 +2,6 @@
  * key's latest write, committed or not (shard_pending.c). A rejection caused by an uncommitted
  * write is reported only after that write commits, because it would reveal data that could still be
  * lost. */
-#include "base/internal_limits.h"
 #include "store/shard_internal.h"
 #include "store/shard_time.h"
 
@@ -336,9 +335,6 @@ static int check_writable(struct myco_shard *shard)
     if (shard->role != MYCO__ROLE_PRIMARY) return MYCO_ENOTLEADER;
     if (!myco_shard_is_serving(shard) || shard->sealed) return MYCO_EUNAVAILABLE;
     if (myco_shard_is_locked(shard)) return MYCO_EFULL;
-    size_t pending_size = shard->log.pending_size + shard->completions_bytes;
-    if (MYCO_LIMIT_REACHED(UNCOMMITTED_BYTES, pending_size >= shard->options.pending_size_max))
-        return MYCO_EFULL;
     return myco__backpressure_blocks_writes(shard) ? MYCO_EFULL : 0;
 }
 

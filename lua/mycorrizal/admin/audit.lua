@@ -18,7 +18,7 @@ local M <const> = {}
 
 M.SUBJECT = "_audit"
 
-local SIZE_MAX <const> = 16 << 20
+local SIZE_MAX <const>, ROTATED_FILES_MAX <const> = 16 << 20, 8
 local TEXT_MAX <const> = 1024
 local STRANGER_EVERY_MS <const> = 1000
 local FAILED_SIGN_IN_BURST <const> = 50 -- entries; the budget refills by one per STRANGER_EVERY_MS
@@ -177,14 +177,14 @@ function M.start(node)
   self.sign_in_ms = -math.huge
   node.audit = self
   function self.lost(message) core.report("cannot write the audit log: " .. message) end
-  local file, message = lines.open(path, { size_max = SIZE_MAX, keep = chain.KEEP })
+  local file, message = lines.open(path, { size_max = SIZE_MAX, keep = ROTATED_FILES_MAX })
   if not file then
     self.lost(message)
     return self
   end
   file:on_error(self.lost)
   self.file = file
-  self.chain = chain.new(node, path, file)
+  self.chain = chain.new(node, path, ROTATED_FILES_MAX, file)
   return self
 end
 
@@ -194,7 +194,7 @@ end
 ---@param each fun(entry: table?, hash: string?, place: string)
 function M.read(node, each)
   if node.audit and node.audit.chain then node.audit.chain:wait_until_written() end
-  chain.for_each_entry(path_of(node), each)
+  chain.for_each_entry(path_of(node), ROTATED_FILES_MAX, each)
 end
 
 --- Verifies the log. Returns the number of entries and the last hash, or nil and the location of the damage.

@@ -7,7 +7,7 @@ local loop <const> = require "mycorrizal.io.loop"
 local rotating_log <const> = require "mycorrizal.io.rotating_log"
 local task <const> = require "mycorrizal.task"
 
-local M <const> = { KEEP = 8 } -- number of rotated files to retain
+local M <const> = {}
 
 local INITIAL_HASH <const> = ("0"):rep(64)
 local CHECKPOINT_DELAY_MS <const> = 1000
@@ -19,6 +19,7 @@ local FLUSH_TIMEOUT_S <const> = 5
 ---@field private start integer The sequence number of the oldest entry that log rotation has not deleted.
 ---@field private node myco.node
 ---@field private path string
+---@field private keep integer The number of rotated files that the log retains.
 ---@field private file myco.lines
 ---@field private stop_timer fun()?
 ---@field private compared boolean? True once the log was checked for truncation against the previous run's checkpoint.
@@ -34,9 +35,10 @@ end
 
 --- Calls `on_entry` for every line of the log, oldest first. `entry` is nil for a corrupt line. `on_entry` may yield.
 ---@param path string
+---@param keep integer
 ---@param on_entry fun(entry: table?, hash: string?, location: string)
-function M.for_each_entry(path, on_entry)
-  for _, name in ipairs(rotating_log.files(path, M.KEEP)) do
+function M.for_each_entry(path, keep, on_entry)
+  for _, name in ipairs(rotating_log.files(path, keep)) do
     local line_number = 0
     for line in io.lines(name) do
       line_number = line_number + 1
@@ -60,16 +62,16 @@ local function read_last_entry(path)
   return INITIAL_HASH, 0
 end
 
-local function first_entry_number(path)
-  for _, name in ipairs(rotating_log.files(path, M.KEEP)) do
+local function first_entry_number(self)
+  for _, name in ipairs(rotating_log.files(self.path, self.keep)) do
     local file <close> = io.open(name, "rb")
     local _, entry = parse_line(file and file:read("l") or "")
     if entry then return entry.n end
   end
 end
 
-local function contains_hash(path, hash)
-  local log_files = rotating_log.files(path, M.KEEP)
+local function contains_hash(self, hash)
+  local log_files = rotating_log.files(self.path, self.keep)
   for i = #log_files, 1, -1 do
     local file <close> = io.open(log_files[i], "rb")
     if file and file:read("a"):find(hash .. " ", 1, true) then return true end
@@ -80,8 +82,8 @@ end
 -- Detects whether the log has lost entries since the previous run's checkpoint. If so, the hash chain continues from
 -- the checkpoint's hash, so that later verification still detects the gap.
 local function detect_truncation(self, saved)
-  if saved.start < self.start and #rotating_log.files(self.path, M.KEEP) <= M.KEEP then self.start = saved.start end
-  if contains_hash(self.path, saved.hash) then return end
+  if #rotating_log.files(self.path, self.keep) <= self.keep then self.start = math.min(self.start, saved.start) end
+  if contains_hash(self, saved.hash) then return end
   core.report(("the audit log was truncated while this node was stopped: it had %d entries before the "
     .. "stop"):format(saved.n))
   self.n, self.hash = math.max(self.n, saved.n), saved.hash
@@ -134,13 +136,14 @@ end
 --- Returns the hash chain of an open audit log.
 ---@param node myco.node
 ---@param path string
+---@param keep integer
 ---@param file myco.lines
 ---@return myco.audit.chain
-function M.new(node, path, file)
-  local self = setmetatable({ node = node, path = path, file = file }, HashChain)
+function M.new(node, path, keep, file)
+  local self = setmetatable({ node = node, path = path, keep = keep, file = file }, HashChain)
   self.hash, self.n = read_last_entry(path)
-  self.start = first_entry_number(path) or self.n + 1
-  file:on_turn(function() self.start = first_entry_number(path) or self.n + 1 end)
+  self.start = first_entry_number(self) or self.n + 1
+  file:on_turn(function() self.start = first_entry_number(self) or self.n + 1 end)
   self:schedule_checkpoint()
   return self
 end
@@ -170,7 +173,7 @@ function HashChain:verify()
   end
   local n, newest_hash, start = self.n, self.hash, self.start
   local record_count, last_hash, corruption, saw_newest = 0, nil, nil, n == 0
-  M.for_each_entry(self.path, function(entry, hash, location)
+  M.for_each_entry(self.path, self.keep, function(entry, hash, location)
     if corruption then return end
     if not entry then
       corruption = location .. ": the audit entry was modified"

@@ -5,7 +5,6 @@
 --     query -> success: replaces the candidates         -> repeats after `every`; while alone, after 1 s, 2 s … 5 s
 --           -> failure: logs once, keeps the candidates -> retries after 1 s, 2 s, 4 s … `every`
 
-local backoff <const> = require "mycorrizal.backoff"
 local core <const> = require "mycorrizal.core"
 local files <const> = require "mycorrizal.io.directory"
 local kit_module <const> = require "mycorrizal.discovery.kit"
@@ -16,9 +15,7 @@ local task <const> = require "mycorrizal.task"
 local M <const> = {}
 
 local CANDIDATES_MAX <const> = 64
-local FIRST_MS <const> = 1000      -- the delay before the second run
-local ALONE_MS <const> = 5000      -- the longest delay between runs while this node is alone
-local LOOK_MS <const> = 1000       -- how often to check whether this node is alone
+local LOOK_MS <const> = 1000 -- how often to check whether this node is alone
 local SERVE_AGAIN_MS <const> = 5000
 -- A diskless instance registers in the store only for client nodes, and each request costs money.
 local REGISTER_MS <const> = 300000
@@ -150,20 +147,11 @@ end
 
 -- ── Scheduling ──
 
-local function jittered(ms)
-  return ms * (0.9 + 0.2 * math.random())
-end
-
 -- Waits until the next run is due, or this node finds itself alone.
 local function wait(self, source, quick)
   local alone = (facts(self).alive or 0) < 2
-  local ms = interval_ms(self, source)
-  if source.failures > 0 then
-    ms = backoff.delay(FIRST_MS, ms, source.failures - 1)
-  elseif alone and not only_registers(self, source) then
-    ms = math.min(backoff.delay(FIRST_MS, ALONE_MS, quick), ms)
-  end
-  source.next_ms = loop.now_ms() + jittered(ms)
+  local alone_runs = alone and not only_registers(self, source) and quick or nil
+  source.next_ms = loop.now_ms() + source_module.delay_ms(source, interval_ms(self, source), alone_runs)
   while loop.now_ms() < source.next_ms do
     task.sleep(math.min(LOOK_MS, math.max(1, source.next_ms - loop.now_ms())) / 1000)
     if not alone and source.failures == 0 and (facts(self).alive or 0) < 2 then break end

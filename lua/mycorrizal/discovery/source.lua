@@ -10,6 +10,7 @@
 -- run with a kit that has only canned responses. Besides discover(world, options), it may have serve(world, options),
 -- which runs as long as the source does, and leave(world, options), which runs when the node closes.
 
+local backoff <const> = require "mycorrizal.backoff"
 local library <const> = require "mycorrizal.library_files"
 local paths <const> = require "mycorrizal.io.path"
 local same <const> = require "mycorrizal.util.deep_equal"
@@ -20,6 +21,8 @@ local text_file <const> = require "mycorrizal.io.text_file"
 local M <const> = {}
 
 local SOURCE_MAX <const> = 64 << 10
+local FIRST_MS <const> = 1000 -- the delay before the second run
+local ALONE_MS <const> = 5000 -- the longest delay between runs while this node is alone
 local FIELDS <const> = {
   kind = "string", doc = "string", options = "table", discover = "function", serve = "function", leave = "function",
   examples = "table",
@@ -275,6 +278,20 @@ function M.read(place)
     if not ok then return nil, ("join: %s: %s"):format(place, message), "EINVAL" end
   end
   return source
+end
+
+--- Returns the delay before the source's next run, with jitter.
+---@param source myco.discovery.source
+---@param ms number The normal interval.
+---@param alone_runs integer? The earlier runs since this node has been alone, or nil if it need not hurry.
+---@return number
+function M.delay_ms(source, ms, alone_runs)
+  if source.failures > 0 then
+    ms = backoff.delay(FIRST_MS, ms, source.failures - 1)
+  elseif alone_runs then
+    ms = math.min(backoff.delay(FIRST_MS, ALONE_MS, alone_runs), ms)
+  end
+  return ms * (0.9 + 0.2 * math.random())
 end
 
 -- ── Results ──

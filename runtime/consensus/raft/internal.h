@@ -9,7 +9,7 @@
  *     commit_notice.c      notifies followers of commits without delay
  *     log_writer.c         writes segments asynchronously
  *     vote_storage.c               writes the term and vote, while messages are held back
- *     election_timeout.c   adapts the election timeout to latency, with backoff
+ *     timeouts.c           the heartbeat interval, and the adaptive election timeout
  *     log_reader.c         loads the files at startup
  *     format.c             the file formats
  *     message.c, entry_codec.c the wire formats of messages and of their entries
@@ -450,6 +450,7 @@ void myco__raft_vote_close(struct myco_raft_log *log);
 /* Records soon how much of the log is synced, without another sync. */
 void myco__raft_record_progress(void *log);
 
+void myco__raft_set_timing(struct myco_raft_log *log, const struct myco_raft_log_options *options);
 void myco__raft_update_election_timeout(struct myco_raft_log *log); /* Updates election_ms. */
 /* Returns how much longer a vote request and its response take than on fast hardware. */
 uint64_t myco__raft_vote_latency_ms(const struct myco_raft_log *log);

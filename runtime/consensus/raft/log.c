@@ -7,9 +7,6 @@
 #include "base/internal_limits.h"
 #include "base/numbers.h"
 
-#define DEFAULT_ELECTION_MS  100
-#define DEFAULT_HEARTBEAT_MS 50
-
 int myco__raft_apply_options(
     struct myco_raft_log *log, const struct myco_raft_log_options *options, struct myco_err *err)
 {
@@ -17,9 +14,7 @@ int myco__raft_apply_options(
     log->disk = options->disk;
     log->self = options->self;
     log->must_exist = options->must_exist;
-    log->election_ms = or_default_u32(options->election_ms, DEFAULT_ELECTION_MS);
-    log->backoff.base_ms = log->election_ms;
-    log->heartbeat_ms = or_default_u32(options->heartbeat_ms, DEFAULT_HEARTBEAT_MS);
+    myco__raft_set_timing(log, options);
     log->snapshot_threshold =
         or_default_u32(options->snapshot_threshold, MYCO_LIMIT(RAFT_ENTRIES_PER_SNAPSHOT));
     log->snapshot_trailing = or_default_u32(

@@ -39,7 +39,7 @@
 #define STEP_INTERVAL_MS    20
 #define PEER_STOP_MS        40 /* Delay before LEAVE, to learn of peers that are stopping too. */
 #define LEAVE_TIMEOUT_MS    1500
-#define DRAIN_TIMEOUT_MS    1000 /* The wait for peers to confirm that no request is pending. */
+#define WRITERS_WAIT_MS     1000 /* The wait for remote writers to stop before the last upload. */
 #define ACK_TIMEOUT_MS      2000 /* The wait for the commit of the consumers' acknowledgements. */
 #define RAFT_LEADER_WAIT_MS 1000 /* The wait for a Raft leader, if no data depends on this node. */
 /* The default time limit for uploads. The packaged service is killed after 60 s. */
@@ -249,8 +249,7 @@ static bool is_giving_up_vote(struct myco_core *core)
 static void step_drain_requests(struct myco_core *core)
 {
     core_publish_force_forwarded(core);
-    if (core_peers_stopped_requests(core) || stage_elapsed_ms(core) >= DRAIN_TIMEOUT_MS)
-        finish_leave(core);
+    if (core_request_drain_is_over(core, stage_elapsed_ms(core))) finish_leave(core);
 }
 
 static void drain_requests(struct myco_core *core)
@@ -357,7 +356,7 @@ static bool awaits_uploads(struct myco_core *core)
         leave->last_upload = LAST_UPLOAD_NONE;
     if (leave->last_upload == LAST_UPLOAD_NONE && is_last) {
         leave->last_upload = LAST_UPLOAD_DRAINING;
-        leave->drain_deadline_ms = has_remote_writers(core, true) ? now_ms + DRAIN_TIMEOUT_MS : 0;
+        leave->drain_deadline_ms = has_remote_writers(core, true) ? now_ms + WRITERS_WAIT_MS : 0;
     }
     if (leave->last_upload == LAST_UPLOAD_DRAINING &&
         (now_ms >= leave->drain_deadline_ms || !has_remote_writers(core, false))) {

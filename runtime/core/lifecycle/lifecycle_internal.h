@@ -83,7 +83,7 @@ void core_farewell_broadcast(
     struct myco_core *core, enum core_farewell kind, enum myco_feature feature);
 void core_announce_leaving(struct myco_core *core);
 void core_announce_leaving_to(struct myco_core *core, uint64_t id, struct core_peer *peer);
-bool core_peers_stopped_requests(struct myco_core *core); /* No peer will send further requests. */
+bool core_request_drain_is_over(struct myco_core *core, uint64_t elapsed_ms); /* Or timed out. */
 void core_readiness_close(struct myco_core *core);
 void core_readiness_take_waiters(struct myco_core *core, struct myco_core *old);
 /* Returns whether a fatal error stopped this node while the cluster still counts it as a member. */

@@ -10,6 +10,8 @@
 #include "core/client/client.h"
 #include "core/lifecycle/lifecycle_internal.h"
 
+#define DRAIN_TIMEOUT_MS 1000 /* The wait for peers to confirm that no request is pending. */
+
 void core_farewell_broadcast(
     struct myco_core *core, enum core_farewell kind, enum myco_feature feature)
 {
@@ -30,8 +32,9 @@ void core_announce_leaving(struct myco_core *core)
         core_announce_leaving_to(core, id, peer);
 }
 
-bool core_peers_stopped_requests(struct myco_core *core)
+bool core_request_drain_is_over(struct myco_core *core, uint64_t elapsed_ms)
 {
+    if (elapsed_ms >= DRAIN_TIMEOUT_MS) return true;
     MYCO_MAP_EACH (struct core_peer, peer, &core->peers)
         if (!peer->has_no_requests_left || peer->unacked_report_count) return false;
     return true;

@@ -26,6 +26,7 @@
 #define POLL_MS                    5   /* The polling interval during handovers. */
 #define REPLICAS_PER_HANDOVER      32  /* One more concurrent handover per 32 local replicas. */
 #define HANDOVERS_ON_FULL_DISK_MAX 512 /* The limit if the disk is full, when writes fail anyway. */
+#define WATCH_WAIT_MS_MAX          1000 /* How long a sealed shard waits for its watches. */
 /* A primary keeps its role at least this long, even if placement prefers another node. That node
  * may have just given up the role for being slow, which gossip has not reported yet. */
 #define PRIMARY_TENURE_MS_MIN 1000
@@ -223,7 +224,8 @@ bool core_hand_over_primaries(struct myco_core *core, bool move_all, struct myco
             !(is_disk_stuck || myco_shard_is_sealed_and_drained(replica->shard)))
             continue;
         if (!is_disk_stuck && core_backup_has_pending_acks(replica)) continue;
-        if (core_watch_delays_handover(replica)) continue;
+        uint64_t sealed_for_ms = myco_now_ms(core->env) - replica->replication.sealed_ms;
+        if (sealed_for_ms < WATCH_WAIT_MS_MAX && core_watch_delays_handover(replica)) continue;
         myco_progress_record_action(
             core->progress, MYCO_LOOP_HANDOVER, handover_key(replica, successor), name);
         myco_command_change_set(&body, is_disk_stuck ? MYCO_SET_REPLACE : MYCO_SET_PRIMARY,

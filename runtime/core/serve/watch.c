@@ -37,14 +37,11 @@
 #define SKIPPED_TAIL_DIVISOR  4
 #define RECORD_OVERHEAD_BYTES 256
 
-#define HOLD_MS 10000u /* How long the log is held for a watcher's next poll. */
-#define HELD_BYTES_MAX                                                                             \
-    (UINT64_C(128) << 20)        /* For all shards of a node. It fits the largest batch. */
-#define HELD_MEMORY_DIVISOR   16 /* Holds use at most this fraction of the node's memory limit. */
-#define BYTES_BETWEEN_TRIMS   (256u * 1024)
-#define HANDOVER_DELAY_MS_MAX 1000u
-#define HANDOVER_POLL_MS_MAX                                                                       \
-    250u /* A handover does not wait for a watcher that polls less often. */
+#define HOLD_MS              10000u /* How long the log is held for a watcher's next poll. */
+#define HELD_BYTES_MAX       (UINT64_C(128) << 20) /* Per node. It fits the largest batch. */
+#define HELD_MEMORY_DIVISOR  16 /* Holds use at most this fraction of the memory limit. */
+#define BYTES_BETWEEN_TRIMS  (256u * 1024)
+#define HANDOVER_POLL_MS_MAX 250u /* A handover ignores a watcher that polls less often. */
 
 struct core_parked_watch {
     struct myco_list link; /* replica->serve.parked_watches */
@@ -427,9 +424,7 @@ void core_watch_send_positions(struct core_replica *replica)
 
 bool core_watch_delays_handover(const struct core_replica *replica)
 {
-    return myco_now_ms(replica->core->env) - replica->replication.sealed_ms <
-               HANDOVER_DELAY_MS_MAX &&
-           myco_shard_has_reader_behind(replica->shard, HANDOVER_POLL_MS_MAX);
+    return myco_shard_has_reader_behind(replica->shard, HANDOVER_POLL_MS_MAX);
 }
 
 void core_watch_on_replica_free(struct core_replica *replica)

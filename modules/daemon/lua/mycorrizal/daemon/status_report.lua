@@ -4,7 +4,7 @@ local directory <const> = require "mycorrizal.io.directory"
 local loop <const> = require "mycorrizal.io.loop"
 local remote_permissions <const> = require "mycorrizal.daemon.remote_permissions"
 
-local M <const> = {}
+local M <const> = { SIZE_MAX = "1MiB" } -- The control plane rejects a request with a larger report.
 
 -- Returns the number of failed records on this daemon. The septum does not exist until the first one fails.
 local function count_failed_records(node)

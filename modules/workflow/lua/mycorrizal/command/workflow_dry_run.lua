@@ -1,6 +1,7 @@
 -- Runs dry-run commands on a node: finds the workflow definition, limits what it may access, and formats the result.
 
 local definition_published <const> = require "mycorrizal.workflow.definition.published"
+local dry_run_limits <const> = require "mycorrizal.workflow.dry_run.limits"
 local node_requests <const> = require "mycorrizal.workflow.dry_run.node_requests"
 local paths <const> = require "mycorrizal.io.path"
 local text_file <const> = require "mycorrizal.io.text_file"
@@ -8,8 +9,6 @@ local workflow_location <const> = require "mycorrizal.command.workflow_location"
 local format_record_trace <const> = require("mycorrizal.workflow.cli.try").format_trace
 
 local M <const> = {}
-
-local SHOWN_RECORD_BYTES_MAX <const> = 16 * 1024 -- The most bytes of a record that are shown after each step.
 
 local function request_from_file(path)
   local source <const>, message, code = text_file.read(path)
@@ -63,7 +62,7 @@ end
 ---@return string? code
 function M.run(context, request)
   local node <const> = context.node
-  request.size_max, request.rights = SHOWN_RECORD_BYTES_MAX, node.access:delegate(context.who)
+  request.size_max, request.rights = dry_run_limits.SHOWN_RECORD_BYTES_MAX, node.access:delegate(context.who)
   if request.given and node.workflows then request.reach = select(2, node.workflows:access_settings()) end
   local ok, result, message, code = true, nil, nil, nil
   if not request.given then ok, message, code = set_dry_run_access_limits(node, request) end

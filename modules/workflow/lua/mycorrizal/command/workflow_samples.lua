@@ -2,6 +2,7 @@
 
 local daemon_registry <const> = require "mycorrizal.fleet.daemon_registry"
 local definition_load <const> = require "mycorrizal.workflow.definition.load"
+local dry_run_limits <const> = require "mycorrizal.workflow.dry_run.limits"
 local loop <const> = require "mycorrizal.io.loop"
 local run_on_node <const> = require "mycorrizal.command.run_on_node"
 local task <const> = require "mycorrizal.task"
@@ -10,7 +11,7 @@ local workflow_location <const> = require "mycorrizal.command.workflow_location"
 local format_record_trace <const> = require("mycorrizal.workflow.cli.try").format_trace
 
 local JSON <const> = require("mycorrizal.command.flags").json
-local RECORDS_DEFAULT <const>, RECORDS_MAX <const> = 10, 100
+local RECORDS_DEFAULT <const> = 10
 local COUNTERS_INTERVAL_MS <const> = 1000
 
 local function find_step(status, name_or_number)
@@ -81,7 +82,7 @@ local function try_workflow(context, args, flags)
   local request, message, code = workflow_dry_run.request_for_target(context.node, args.path)
   if not request then return code == "ENOTFOUND" and { missing = message } or nil, message, code end
   request.given = flags.given
-  request.records = math.max(1, math.min(flags.records or RECORDS_DEFAULT, RECORDS_MAX))
+  request.records = math.max(1, math.min(flags.records or RECORDS_DEFAULT, dry_run_limits.RECORDS_MAX))
   return workflow_dry_run.run(context, request)
 end
 

@@ -2,12 +2,12 @@
 -- thread starts with the first request, and exits after a minute without requests.
 
 local core <const> = require "mycorrizal.core"
+local dry_run_limits <const> = require "mycorrizal.workflow.dry_run.limits"
 local loop <const> = require "mycorrizal.io.loop"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
-local CONCURRENT_DRY_RUNS_MAX <const> = 16
 local IDLE_TIMEOUT_MS <const> = 60000
 local REPLY_TIMEOUT <const> = "70s" -- Longer than the minute for which a dry run waits for a sender to connect.
 
@@ -65,7 +65,7 @@ end
 ---@return string? message
 ---@return string? code
 function DryRunDispatcher:run(request)
-  if self.count >= CONCURRENT_DRY_RUNS_MAX then
+  if self.count >= dry_run_limits.CONCURRENT_RUNS_MAX then
     return nil, "too many workflow dry runs are in progress on this node: retry shortly", "EBUSY"
   end
   local ok, message, code = start_worker(self)

@@ -6,13 +6,12 @@
 local authorize <const> = require "mycorrizal.workflow.dry_run.authorize"
 local definition_load <const> = require "mycorrizal.workflow.definition.load"
 local definition_plan <const> = require "mycorrizal.workflow.definition.plan"
+local dry_run_limits <const> = require "mycorrizal.workflow.dry_run.limits"
 local named_connections <const> = require "mycorrizal.workflow.definition.named_connections"
 local node_module <const> = require "mycorrizal.node"
 local redact <const> = require "mycorrizal.util.redact"
 local run <const> = require "mycorrizal.workflow.dry_run.run"
 local task <const> = require "mycorrizal.task"
-
-local LUA_STEP_LIMITS <const> = { batch_ms = 500 } -- short, because a user is waiting for the result
 
 local function read_plan(request)
   local definition, message, code = definition_load.parse(request.file, request.source, request.directory)
@@ -32,7 +31,7 @@ local function perform_dry_run(node, request)
   local records, messages, errors, has_source = {}, {}, {}, false
   local options <const> = {
     records = request.records, size_max = request.size_max, given = request.given, failed = request.failed,
-    limits = LUA_STEP_LIMITS, node = node,
+    limits = { batch_ms = dry_run_limits.LUA_BATCH_MS_MAX }, node = node,
     log = function(line) messages[#messages + 1] = redact.text(line) end,
   }
   for _, step in ipairs(plan.steps) do

@@ -1,13 +1,23 @@
-/* The election timeout: the configured value, plus twice the measured time of a vote, doubled for
- * each further term that begins before a leader is stable.
+/* The heartbeat interval and the election timeout. The timeout is the configured value, plus twice
+ * the measured time of a vote, doubled for each further term that begins before a leader is stable.
  *
  * Backoff covers latency that has not been measured yet. Only new terms count, and a server that
  * cannot reach a majority begins none, because it fails the pre-vote. So a partition does not slow
  * down the election after it. */
+#include "base/numbers.h"
 #include "consensus/raft/internal.h"
 
-#define BACKOFF_MS_MAX    4000
-#define BACKOFF_TERMS_MAX 8
+#define DEFAULT_ELECTION_MS  100
+#define DEFAULT_HEARTBEAT_MS 50
+#define BACKOFF_MS_MAX       4000
+#define BACKOFF_TERMS_MAX    8
+
+void myco__raft_set_timing(struct myco_raft_log *log, const struct myco_raft_log_options *options)
+{
+    log->election_ms = or_default_u32(options->election_ms, DEFAULT_ELECTION_MS);
+    log->backoff.base_ms = log->election_ms;
+    log->heartbeat_ms = or_default_u32(options->heartbeat_ms, DEFAULT_HEARTBEAT_MS);
+}
 
 uint64_t myco__raft_vote_latency_ms(const struct myco_raft_log *log)
 {

@@ -138,6 +138,20 @@ describe("a cluster with a backup", function()
     assert.equal(20, count())
   end)
 
+  it("detects an outdated data directory although the store denies the first read of a manifest", function()
+    if s3_module.why_not() then return pending(s3_module.why_not()) end
+    local s3 = s3_module.start()
+    finally(function() s3:stop() end)
+    start({ "a" }, s3:url("denied") .. "&attempts=1")
+    snapshot()
+    matrix.fill(cluster, "a", "orders", 20)
+    kill_all()
+    roll_back()
+    s3.fault = function(head) return not s3.counts.denied and head:find "^GET [^ ?]*/m/" and "denied" end
+    refuses_to_run()
+    assert.equal(1, s3.counts.denied)
+  end)
+
   it("can be forced to continue from an outdated data directory, without overwriting existing objects", function()
     local function archive(letter)
       local script = 'for _ = 1, 8 do assert(cytoplasm:stream("log"):publish("log.x", ("%s"):rep(30000))) end'

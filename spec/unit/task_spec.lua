@@ -148,6 +148,14 @@ describe("a deadline", function()
     end) })
   end)
 
+  it("expires if it cancels a child for which only an unrelated task waits", function()
+    assert.same({ nil, "timed out", "ETIMEDOUT" }, { task.deadline("20ms", function()
+      local child <const> = task.spawn(task.sleep, "1h")
+      task.start(child.join, child)
+      return true
+    end) })
+  end)
+
   it("returns the function's results if it expires when no work is left to cancel", function()
     assert.is_true(task.deadline("1h", function()
       local parent <const> = assert(task.current())

@@ -248,6 +248,40 @@ static void test_manifest_lists_without_memory(bool is_incremental)
     myco_free(manifest.previous_key);
 }
 
+/* Denies each read of operations that give up an object if the store keys do not fit it. */
+static void test_denied_reads(void)
+{
+    struct result result = {0};
+    unsigned denials = 0, older_manifests = 0, stolen_stores = 0;
+    get_error = MYCO_EDENIED;
+    for (unsigned nth = 1; nth <= 8; nth++) {
+        empty_store();
+        struct myco_object_store *store = open_encrypted(1, 0, false).store;
+        struct myco_chain *owner = myco_chain_new(store), *other = myco_chain_new(store);
+        if (claim(owner, 42, &result) || take_over(owner, 1, &result) || write_text(owner, "old") ||
+            write_text(owner, "new"))
+            bail_out("cannot write a chain");
+        myco_chain_skip_unreadable_manifests(other);
+        failing_get = nth;
+        int rc = take_over(other, 2, &result);
+        denials += rc == MYCO_EDENIED;
+        older_manifests += !rc && !says(&result, "new");
+        failing_get = nth;
+        stolen_stores += claim(other, 43, &result) == 0;
+        failing_get = nth;
+        reset(&result);
+        myco_chain_repair_claim(other, 43, on_manifest, &result);
+        stolen_stores += end(&result) == 0 && result.there;
+        failing_get = 0;
+        myco_chain_free(owner);
+        myco_chain_free(other);
+        store->ops->close(store);
+    }
+    ok(denials && !older_manifests, "a denied read does not make a takeover skip a manifest");
+    is_int(stolen_stores, 0, "a denied read does not give the store to another cluster");
+    reset(&result);
+}
+
 int main(void)
 {
     static char bytes[OBJECT_SIZE];
@@ -264,6 +298,7 @@ int main(void)
     test_manifest_without_memory();
     test_manifest_lists_without_memory(false);
     test_manifest_lists_without_memory(true);
+    test_denied_reads();
     conformance_reset(&answer);
     object_world_close(&world);
     return plan_done();

@@ -15,6 +15,7 @@
 #include "base/numbers.h"
 #include "base/parse_units.h"
 #include "consensus/state/state.h"
+#include "object/encryption_at_rest.h"
 #include "platform/file.h"
 
 #define LISTED_MANIFESTS_MAX 50
@@ -136,7 +137,8 @@ int backup_choose_manifest(
             rc = 0;
             continue;
         }
-        if (rc == MYCO_EDENIED && backup->manifests[i].modified_ms > at_ms && i > 0) {
+        if (myco_object_lacks_key(rc, err->message) && backup->manifests[i].modified_ms > at_ms &&
+            i > 0) {
             rc = 0; /* The manifest is newer than --at, so a missing key does not matter. */
             continue;
         }
@@ -375,7 +377,7 @@ static void check_all_uploaded(struct backup_command *backup, const struct myco_
 /* Reports an unreadable owner record or marker as corrupt and returns 0. Passes other errors on. */
 static int count_repairable(struct backup_command *backup, int status, const struct myco_err *err)
 {
-    if (!myco_chain_is_unreadable(status)) return status;
+    if (!myco_chain_is_unreadable(status, err->message)) return status;
     report_corruption(backup, status, err->message);
     fprintf(stderr, "to repair the backup, run `pulse backup now --full`. If the cluster is lost, "
                     "run `mycorrizal restore --at 0s --force` instead\n");

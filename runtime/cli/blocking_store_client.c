@@ -296,7 +296,7 @@ int backup_take_over(struct backup_store *store, struct myco_chain *chain, uint6
     uint64_t owner_cluster_id;
     memset(newest, 0, sizeof *newest);
     int rc = backup_read_owner(store, &owner_cluster_id, err);
-    if (in_place && myco_chain_is_unreadable(rc)) {
+    if (in_place && myco_chain_is_unreadable(rc, err->message)) {
         fprintf(stderr,
             "%s; the store's owner is unknown, so a cluster with any name can start from this "
             "store\n",
@@ -307,7 +307,7 @@ int backup_take_over(struct backup_store *store, struct myco_chain *chain, uint6
     if (rc == 0) rc = claim_incarnation(store, chain, owner_cluster_id, above, incarnation, err);
     if (rc) return rc;
     rc = take_over_chain(store, chain, *incarnation, newest, err);
-    if (!in_place || !myco_chain_is_unreadable(rc)) return rc;
+    if (!in_place || !myco_chain_is_unreadable(rc, err->message)) return rc;
     myco_chain_skip_unreadable_manifests(chain);
     return take_over_chain(store, chain, *incarnation, newest, err);
 }

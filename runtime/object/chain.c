@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "object/chain_private.h"
+#include "object/encryption_at_rest.h"
 
 struct myco_chain *myco_chain_new(struct myco_object_store *store)
 {
@@ -188,12 +189,17 @@ static void claim_next_incarnation(struct chain_task *task)
     myco__chain_put_manifest_if_absent(task, &task->manifest, on_incarnation_claim_written);
 }
 
+bool myco_chain_is_unreadable(int status, const char *message)
+{
+    return status == MYCO_ECORRUPT || myco_object_lacks_key(status, message);
+}
+
 /* Treats the store as unowned if the object that names its owner is corrupt or encrypted with a
  * retired key, so that it cannot lock out a reader that can read the backup itself. */
 static void ignore_unreadable_claim(struct chain_task *task)
 {
     const struct myco_chain *chain = task->chain;
-    if (!myco_chain_is_unreadable(task->status)) return;
+    if (!myco_chain_is_unreadable(task->status, task->message)) return;
     if (!chain->has_read_latest && !chain->salvage_mode) return;
     myco_manifest_free(&task->found);
     task->status = 0;

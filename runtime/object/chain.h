@@ -77,10 +77,7 @@ void myco_chain_request_checkpoint(struct myco_chain *chain);
 bool myco_chain_has_deltas(const struct myco_chain *chain); /* Since the last checkpoint. */
 
 /* Returns true if a read failed because of the object's contents or its encryption key. */
-static inline bool myco_chain_is_unreadable(int status)
-{
-    return status == MYCO_ECORRUPT || status == MYCO_EDENIED;
-}
+bool myco_chain_is_unreadable(int status, const char *message);
 
 /* When this writer takes over the backup, lets it start from the newest readable manifest, or from
  * none. Use it only for a restore, or if the writer's cluster still has the data. */

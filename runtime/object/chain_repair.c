@@ -18,7 +18,7 @@ static void on_repair_put(struct chain_task *task)
 
 static void on_claim_read(struct chain_task *task)
 {
-    if (!myco_chain_is_unreadable(task->status)) {
+    if (!myco_chain_is_unreadable(task->status, task->message)) {
         myco__chain_end(task, NULL);
         return;
     }

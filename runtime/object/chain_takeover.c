@@ -127,8 +127,8 @@ static void complete_takeover(struct chain_task *task)
 
 static bool can_skip_unreadable(const struct chain_task *task)
 {
-    return task->chain->salvage_mode &&
-           (myco_chain_is_unreadable(task->status) || task->status == MYCO_ENOTFOUND);
+    return task->chain->salvage_mode && (myco_chain_is_unreadable(task->status, task->message) ||
+                                            task->status == MYCO_ENOTFOUND);
 }
 
 static void on_newest_loaded(struct chain_task *task);

@@ -219,9 +219,14 @@ static void reply_with_range(struct get_request *request, struct myco_buf *plain
 
 #define KEY_ERROR "the object is " /* Part of each message about keys that do not fit. */
 
+bool myco_object_lacks_key(int status, const char *message)
+{
+    return status == MYCO_EDENIED && strstr(message, KEY_ERROR);
+}
+
 int myco_object_denial_as_outage(int status, const char *message)
 {
-    bool is_outage = status == MYCO_EDENIED && !strstr(message, KEY_ERROR);
+    bool is_outage = status == MYCO_EDENIED && !myco_object_lacks_key(status, message);
     return is_outage ? MYCO_EUNAVAILABLE : status;
 }
 

@@ -32,5 +32,7 @@ struct myco_object_store *myco_object_encrypted_new(
 /* Returns true if the raw bytes are an encrypted object, and then sets *key_id. */
 bool myco_object_is_encrypted(struct myco_slice bytes, uint64_t *key_id);
 /* A read fails with EDENIED if the store keys do not fit, but also if the store denies the request,
- * which may be temporary. Returns `status`, or EUNAVAILABLE in the latter case. */
+ * which may be temporary. Returns true in the former case. */
+bool myco_object_lacks_key(int status, const char *message);
+/* Returns EUNAVAILABLE if the store denied the request, and otherwise `status`. */
 int myco_object_denial_as_outage(int status, const char *message);

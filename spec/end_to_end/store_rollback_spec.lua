@@ -138,7 +138,7 @@ describe("a cluster with a backup", function()
     assert.equal(20, count())
   end)
 
-  it("detects an outdated data directory although the store denies the first read of a manifest", function()
+  it("detects an outdated data directory although the store denies the first reads of the manifest", function()
     if s3_module.why_not() then return pending(s3_module.why_not()) end
     local s3 = s3_module.start()
     finally(function() s3:stop() end)
@@ -147,9 +147,9 @@ describe("a cluster with a backup", function()
     matrix.fill(cluster, "a", "orders", 20)
     kill_all()
     roll_back()
-    s3.fault = function(head) return not s3.counts.denied and head:find "^GET [^ ?]*/m/" and "denied" end
+    s3.fault = function(head) return (s3.counts.denied or 0) < 3 and head:find "^GET [^ ?]*/m/" and "denied" end
     refuses_to_run()
-    assert.equal(1, s3.counts.denied)
+    assert.equal(3, s3.counts.denied)
   end)
 
   it("can be forced to continue from an outdated data directory, without overwriting existing objects", function()

@@ -18,6 +18,7 @@
 #include "core/object_store/same_store_proof.h"
 #include "core/shards/replicas.h"
 #include "core/stream/stream.h"
+#include "object/encryption_at_rest.h"
 #include "stream/segment.h"
 
 #define PAUSE_PER_STORE_REQUEST_MS 10000
@@ -275,7 +276,7 @@ static void on_verify_read(int status, const char *message, struct myco_buf *byt
         corruption_text = missing_message;
     else if (status == MYCO_ECORRUPT)
         corruption_text = "is corrupted";
-    else if (status == MYCO_EDENIED && backup->uploads->store->ops->reencrypt)
+    else if (myco_object_lacks_key(status, message) && backup->uploads->store->ops->reencrypt)
         corruption_text = "cannot be read with this node's store keys";
     else if (stop_if_failed(backup, status, "cannot read an object of the backup", message))
         return;

@@ -14,6 +14,7 @@
 #include "core/object_store/store_internal.h"
 #include "core/object_store/uploads.h"
 #include "core/shards/replicas.h"
+#include "object/encryption_at_rest.h"
 #include "store/journal_loss_check.h"
 #include "store/shard_compare.h"
 
@@ -88,7 +89,7 @@ static void on_manifest(int status, const char *message, struct myco_manifest *m
     struct store_rollback_check *rollback = &store->rollback;
     if (store->stopped) return;
     rollback->reading = false;
-    bool lacks_key = status == MYCO_EDENIED && store_is_confirmed(store);
+    bool lacks_key = myco_object_lacks_key(status, message) && store_is_confirmed(store);
     if (status && status != MYCO_ECORRUPT && !lacks_key) {
         store_record_failure(store, &rollback->read_failure, message);
         rollback->retry_at_ms = myco_now_ms(store->core->env) + STORE_RETRY_MS;

@@ -21,7 +21,6 @@
 #include "core/object_store/store_lease_keys.h"
 #include "core/object_store/uploads.h"
 #include "object/chain.h"
-#include "object/encryption_at_rest.h"
 
 #define RENEWALS_PER_BLOCK     1000 /* So one page lists a block. */
 #define RENEWALS_PER_PERIOD    4
@@ -286,8 +285,7 @@ static void on_claim_read(int status, const char *message, struct myco_buf *byte
     struct lease_request *request = data;
     struct myco_object_store *store = core_backup_store(request->core);
     (void)bytes;
-    request->was_claim_read =
-        !status || myco_chain_is_unreadable(myco_object_denial_as_outage(status, message));
+    request->was_claim_read = !status || myco_chain_is_unreadable(status, message);
     if (status == MYCO_ENOTFOUND)
         on_claim_missing(request);
     else if (request->was_claim_read || status == MYCO_EDENIED)

@@ -175,7 +175,8 @@ static void examine_previous_cluster(struct core_store *store)
 static void on_claim_read(int status, const char *message, struct myco_manifest *claim, void *data)
 {
     struct core_store *store = data;
-    if (!check_poll_status(store, myco_chain_is_unreadable(status) ? 0 : status, message)) return;
+    if (!check_poll_status(store, myco_chain_is_unreadable(status, message) ? 0 : status, message))
+        return;
     store->vacancy.is_rival_forming =
         claim && claim->sealed_by &&
         myco_raft_log_role(store->core->log, claim->sealed_by) == MYCO_ROLE_NONE;

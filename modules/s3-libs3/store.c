@@ -71,8 +71,11 @@ static void finish_task(struct libs3_task *task, int status, const char *message
     if (task->cb != NULL) task->cb(status, message, task->data);
     if (task->get_cb != NULL)
         task->get_cb(status, message, status == 0 ? &task->bytes : &empty_buf, task->data);
-    if (task->list_cb != NULL)
-        task->list_cb(status, message, task->list, status == 0 ? task->list_count : 0, task->data);
+    if (task->list_cb != NULL) {
+        size_t count = status == 0 ? task->list_count : 0;
+        myco_object_sort(task->list, count);
+        task->list_cb(status, message, task->list, count, task->data);
+    }
     for (size_t i = 0; i < task->list_count; i++) myco_free((void *)task->list[i].key);
     myco_free(task->list);
     myco_buf_free(&task->bytes);

@@ -343,6 +343,7 @@ static void on_listed(
         message = "cannot list objects: the listing exceeds one million objects or 10,000 pages";
     }
     if (status == 0 && !strip_prefix(task)) status = MYCO_EPROTO;
+    if (status == 0) myco_object_sort(task->listing.infos, task->listing.count);
     finish_task(task, status, status == 0 ? "" : message, NULL);
 }
 

@@ -1,4 +1,7 @@
 /* The `file:` object store, which stores each object as a file in a directory. */
+#include <stdlib.h>
+#include <string.h>
+
 #include "base/mem.h"
 #include "env/completion.h"
 #include "object/object.h"
@@ -24,6 +27,17 @@ struct file_request {
     myco_object_list_cb list_cb;
     void *data;
 };
+
+static int compare_keys(const void *a, const void *b)
+{
+    const struct myco_object_info *first = a, *second = b;
+    return strcmp(first->key, second->key);
+}
+
+void myco_object_sort(struct myco_object_info *infos, size_t count)
+{
+    if (count > 1) qsort(infos, count, sizeof *infos, compare_keys);
+}
 
 bool myco_object_key_is_valid(const char *key)
 {

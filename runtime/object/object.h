@@ -85,6 +85,8 @@ static inline const struct myco_object_info *myco_object_find(
 /* Returns true for a key of 1 to 1,024 printable characters with no empty, "." or ".." segment.
  * Drivers report EINVAL for other keys through the callback. */
 bool myco_object_key_is_valid(const char *key);
+/* Sorts a listing by key. Not every S3-compatible store does that itself. */
+void myco_object_sort(struct myco_object_info *infos, size_t count);
 
 /* Creates the `file:` driver on a disk whose root is the store's directory. The caller closes it
  * with ops->close. `disk` and `env` must stay valid until the disk's last callback. */

@@ -451,7 +451,7 @@ static void pages(struct conformance *run, struct fake *fake)
     struct conformance_answer answer = {0};
     is_int(conformance_list(run, &answer, "a"), 0, "a listing of two pages succeeds");
     ok(answer.count == 2 && strcmp(answer.keys[0], "a1") == 0 && strcmp(answer.keys[1], "a2") == 0,
-        "the listing has the keys of both pages, without the store's prefix");
+        "the listing has the keys of both pages, sorted, and without the store's prefix");
     is_str(fake->seen[1].line,
         "GET http://s3.example:9000/b?continuation-token=t%3D&list-type=2&prefix=p%2Fa",
         "the second page is requested with the continuation token");
@@ -567,10 +567,10 @@ int main(void)
         {200, .etag = "\"2\""}, {200, .etag = "\"3\""}, {404, .body = ERROR("NoSuchUpload")}, {404},
         {204}};
     static const struct script pages_script[] = {
-        {200, .body = "<ListBucketResult><IsTruncated>true</IsTruncated><Contents><Key>p/a1</Key>"
+        {200, .body = "<ListBucketResult><IsTruncated>true</IsTruncated><Contents><Key>p/a2</Key>"
                       "</Contents><NextContinuationToken>t=</NextContinuationToken>"
                       "</ListBucketResult>"},
-        {200, .body = "<ListBucketResult><Contents><Key>p/a2</Key></Contents></ListBucketResult>"},
+        {200, .body = "<ListBucketResult><Contents><Key>p/a1</Key></Contents></ListBucketResult>"},
         {200, .body = "<html>"}};
     static const struct script whole_script[] = {{200, .body = "hello"}};
     WITH(whole_script, range_ignored);

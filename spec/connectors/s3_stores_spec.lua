@@ -24,7 +24,8 @@ describe("an object in an S3-compatible store", function()
   teardown(function() mock.stop() end)
 
   -- Reads the object, and one after it. Returns the number of the object's records, its failures and the warnings.
-  local function read(object)
+  -- If the source returns an error, calls `on_error` and reads again, as a workflow does.
+  local function read(object, on_error)
     mock.set { objects = { ["a.jsonl"] = object, ["b.jsonl"] = { text = '{"id":0}\n' } } }
     local ids <const>, failures <const>, warnings <const> = {}, {}, {}
     local handle <const> = assert(source.open({
@@ -36,7 +37,11 @@ describe("an object in an S3-compatible store", function()
     }))
     local _ <close> = setmetatable({}, { __close = function() source.close(handle) end })
     while true do
-      local batch <const>, message = source.read(handle)
+      local batch, message, code = source.read(handle)
+      while not batch and message and on_error do
+        on_error(message, code)
+        batch, message, code = source.read(handle)
+      end
       if not batch then
         assert.is_nil(message)
         break
@@ -115,4 +120,30 @@ describe("an object in an S3-compatible store", function()
     mock.set { faults = { ["/b/a.jsonl"] = { 503, 0, 429 } } }
     assert.same({ 1, "", "" }, { read { text = lines(1) } })
   end)
+
+  it("is requested again if a proxy responds with 404, although the store still lists the object", function()
+    local codes <const> = {}
+    mock.set { faults = { ["/b/a.jsonl"] = { 404, 404 } } }
+    assert.same({ 1, "", "" }, { read({ text = lines(1) }, function(_, code) codes[code] = true end) })
+    assert.same({ EUNAVAILABLE = true }, codes)
+  end)
+
+  it("is skipped with a warning if it was deleted, and the store's 404 has no error code", function()
+    assert.same({ 0, "", "a.jsonl was deleted before it could be read" },
+      { read { text = lines(1), quirk = "deleted without-error-code" } })
+  end)
+
+  for fault, listing in pairs {
+    ["an error with status 200"] = "<Error><Code>InternalError</Code></Error>",
+    ["truncated without a token"] = "<ListBucketResult><IsTruncated>true</IsTruncated></ListBucketResult>",
+  } do
+    it("is not missed if the first listing is " .. fault, function()
+      finally(function() mock.set { listing = "" } end)
+      mock.set { listing = listing }
+      assert.same({ 1, "", "" }, { read({ text = lines(1) }, function(message)
+        assert.matches("listing", message)
+        mock.set { listing = "" }
+      end) })
+    end)
+  end
 end)

@@ -17,6 +17,7 @@ TOKEN = "to+ken/" * 300
 state = {
     "objects": {},  # By key: `text`, and optionally `gzip`, `quirk`, and `after`, the offset at which the quirk starts.
     "faults": {},  # By path: the statuses of the next responses. 0 resets the connection.
+    "listing": "",  # If not empty, the body of every listing.
     "expired": 0,  # The bucket rejects credentials whose serial number is at most this value.
     "issued": 0,
     "seen": [],  # The requests to the bucket, as [endpoint, access key, region, has a token].
@@ -91,16 +92,17 @@ class Handler(BaseHTTPRequestHandler):
         items = "".join(f"<Contents><Key>{key}</Key><LastModified>2026-01-01T00:00:00Z</LastModified>"
                         f"<ETag>{etag(item)}</ETag><Size>{len(stored(item))}</Size></Contents>"
                         for key, item in sorted(state["objects"].items()) if key.startswith(prefix))
-        self.reply(200, f"<ListBucketResult><IsTruncated>false</IsTruncated>{items}</ListBucketResult>")
+        self.reply(200, state["listing"]
+                   or f"<ListBucketResult><IsTruncated>false</IsTruncated>{items}</ListBucketResult>")
 
     def download(self, key):
         item = state["objects"].get(key, {"quirk": "deleted"})
         first, last = map(int, re.findall(r"\d+", self.headers.get("Range", "0-0")))
         quirk = item.get("quirk", "") if first >= item.get("after", 0) else ""
-        if quirk == "deleted":
+        if quirk in ("deleted", "deleted without-error-code"):
             if first == 0:  # Otherwise a request for an earlier range may still arrive.
                 state["objects"].pop(key, None)
-            return self.reply(404, error("NoSuchKey"))
+            return self.reply(404, error("NoSuchKey") if quirk == "deleted" else "")
         if quirk == "archived":
             return self.reply(403, error("InvalidObjectState"))
         if "overwritten" in quirk:

@@ -28,6 +28,7 @@ local S3_ERRORS <const> = {
   AllAccessDisabled = { "these credentials are not allowed to %s: their policy must allow %r", "EDENIED" },
   NoSuchBucket = { "the bucket %b does not exist: create it, or use another bucket", "ENOTFOUND" },
   NoSuchKey = { "%k was deleted", "ECONFLICT" },
+  NotFound = { "cannot %s: the response is 404 without an S3 error code, so check the endpoint", "EUNAVAILABLE" },
   PreconditionFailed = { "%k was overwritten", "ECONFLICT" },
   InvalidAccessKeyId = { "the object store does not recognise the access key", "EDENIED" },
   SignatureDoesNotMatch = { "the secret key does not match the access key", "EDENIED" },
@@ -201,7 +202,7 @@ local function decode_key(key)
   return (key:gsub("%+", " "):gsub("%%(%x%x)", function(hex) return string.char(tonumber(hex, 16)) end))
 end
 
---- Returns one page of the objects whose keys start with `prefix`, sorted by key.
+--- Returns one page of the objects whose keys start with `prefix`.
 ---@param prefix string
 ---@param token string? the continuation token of the previous page
 ---@return connectors.s3.object[]?
@@ -215,7 +216,7 @@ function Client:list_objects(prefix, token)
   local xml_elements
   xml_elements, message, code = self:parse_xml_elements(
     response, "Key", "LastModified", "ETag", "Size", "StorageClass", "IsTruncated", "NextContinuationToken",
-    "EncodingType")
+    "EncodingType", "ListBucketResult")
   if not xml_elements then return nil, message, code end
   local objects, page_fields = {}, {}
   for i = 1, #xml_elements, 2 do
@@ -228,10 +229,16 @@ function Client:list_objects(prefix, token)
       page_fields[name] = text
     end
   end
+  local is_truncated <const> = page_fields.IsTruncated == "true"
+  if not page_fields.ListBucketResult and not page_fields.IsTruncated then
+    return nil, "the object store's response is not a listing: check the endpoint", "EUNAVAILABLE"
+  elseif is_truncated and (page_fields.NextContinuationToken or "") == "" then
+    return nil, "the listing is truncated, but has no token: the object store must support ListObjectsV2", "EPROTO"
+  end
   if page_fields.EncodingType == "url" then -- Some stores ignore the request for encoded keys.
     for _, object in ipairs(objects) do object.key = decode_key(object.key) end
   end
-  return objects, page_fields.IsTruncated == "true" and page_fields.NextContinuationToken or nil
+  return objects, is_truncated and page_fields.NextContinuationToken or nil
 end
 
 function Client:close()

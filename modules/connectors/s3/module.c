@@ -11,7 +11,7 @@
 
 #define WORKER_METATABLE  "mycorrizal.s3.line"
 #define BODY_METATABLE    "mycorrizal.s3.body"
-#define ELEMENT_NAMES_MAX 8 /* The most names that find_elements() accepts. */
+#define ELEMENT_NAMES_MAX 9 /* The most names that find_elements() accepts. */
 
 MYCO_API int luaopen_bucket(lua_State *L);
 

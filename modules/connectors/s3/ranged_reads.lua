@@ -136,6 +136,9 @@ local function adapt_to_store(self, chunk, altered_count)
     local ok <const>, message, code = confirm_listed(self, object)
     current.is_unconditional = ok
     return ok, message, code
+  elseif chunk.store_code == "NotFound" then
+    local is_listed <const>, message, code = confirm_listed(self, object)
+    return nil, is_listed and chunk.message or message, is_listed and chunk.code or code
   elseif not chunk.is_altered then
     return nil, chunk.message, chunk.code
   elseif altered_count == 1 then

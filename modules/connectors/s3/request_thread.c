@@ -124,11 +124,13 @@ static void on_log(
 static void set_s3_error_code(struct s3_job *job, const struct myco_http_response *http)
 {
     struct myco_s3_error error;
+    /* A proxy can also respond with 404, so only the code proves that an object is gone. */
+    const char *not_found = strcmp(job->method, "HEAD") == 0 ? "NoSuchKey" : "NotFound";
     myco_s3_read_error(myco_buf_as_slice(http->body), &error);
     snprintf(job->error_code, sizeof job->error_code, "%s",
         error.code[0]         ? error.code
         : http->status == 403 ? "AccessDenied" /* HEAD responses have no body. */
-        : http->status == 404 ? "NoSuchKey"
+        : http->status == 404 ? not_found
         : http->status == 412 ? "PreconditionFailed"
         : http->status == 416 ? "InvalidRange"
                               : "");

@@ -219,6 +219,23 @@ describe("discovery", function()
       assert.equal(1, agent:count())
     end)
 
+    it("replaces a registration that has the node's ID, but an earlier address or tag", function()
+      agent = consul.start()
+      local place = { consul = { ("http://%s/shop"):format(agent.address), tag = "eu" }, every = "200ms" }
+      local id = "mycorrizal-" .. start("n1", { expect = 1, join = place }).id
+      local current = helper.wait_until("the registration", 20, function() return agent.services[id] end)
+      for field, earlier in pairs { Address = "127.0.0.8", Port = 1, Tags = { "us" } } do
+        local expected = current[field]
+        agent.services[id][field] = earlier
+        helper.wait_until("a new registration", 20, function() return agent.services[id][field] ~= earlier end)
+        current = agent.services[id]
+        assert.same(expected, current[field])
+      end
+      agent.asked = {}
+      helper.wait_until("three more runs", 20, function() return #agent.asked >= 6 end)
+      assert.not_matches("register", table.concat(agent.asked))
+    end)
+
     it("finds only the nodes whose health checks pass", function()
       agent = consul.start()
       agent.services.dead = { Name = "shop", Tags = {}, Address = "127.0.0.8", Port = 1, passing = false }

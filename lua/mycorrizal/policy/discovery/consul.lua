@@ -1,7 +1,7 @@
 -- Discovery through a Consul agent (HTTP API v1). The node registers itself with a TTL check that it must renew, and
 -- queries the instances whose checks pass.
 --
---     PUT /v1/agent/service/register                    on the first run, and if the agent lost the registration
+--     PUT /v1/agent/service/register                    if the registration is missing or outdated
 --     PUT /v1/agent/check/pass/service:ID               each run
 --     GET /v1/health/service/SERVICE?passing=1          each run
 --     PUT /v1/agent/service/deregister/ID               when the node closes
@@ -79,6 +79,17 @@ local function read(item, world)
   return { host = host, port = port, id = meta.mycorrizal_id }
 end
 
+-- The service ID outlives a crash, so the check of an earlier address or tag may be the one that was renewed.
+local function is_registered(items, world, options)
+  local host, port = own_address(world, options)
+  for _, item in ipairs(items) do
+    local service = type(item) == "table" and item.Service
+    if type(service) == "table" and service.ID == service_id(world) and service.Address == host
+      and service.Port == port then return true end
+  end
+  return false
+end
+
 local function addresses(items, world)
   local found = {}
   for i = 1, math.min(#items, 64) do
@@ -122,6 +133,10 @@ return {
       return nil, ("the Consul token cannot list the instances of '%s': grant service:read and node:read")
         :format(service), "EDENIED"
     end
+    if not is_registered(items, world, options) then
+      ok, message, code = register(world, options, base, service, fields)
+      if not ok then return nil, message, code end
+    end
     return addresses(items, world)
   end,
 
@@ -142,11 +157,12 @@ return {
             status = 200,
             body = '[{"Node":{"Address":"10.0.0.2"},"Service":{"Address":"","Port":7946,'
               .. '"Meta":{"mycorrizal_id":"0b"}}},'
+              .. '{"Service":{"ID":"mycorrizal-0a","Address":"10.0.0.1","Port":7946}},'
               .. '{"Service":{"Address":"10.0.0.9","Port":7946,"Meta":{"mycorrizal_cluster":"other"}}}]',
           },
         },
       },
-      expect = { { address = "10.0.0.2:7946", id = "0b" } },
+      expect = { { address = "10.0.0.2:7946", id = "0b" }, { address = "10.0.0.1:7946" } },
     },
   },
 }

@@ -173,6 +173,14 @@ describe("the log destination", function()
     assert.equal("ApiKey KEY", requests[1].headers.authorization)
   end)
 
+  it("elasticsearch fails a record that the server diverts to a data stream's failure store", function()
+    local items <const> = { { create = { status = 201 } }, { create = { status = 201, failure_store = "used" } } }
+    respond = function() return { body = json.encode { errors = false, items = items } } end
+    local _, failures <const> = open "elasticsearch" (records(2))
+    assert.same({ 1, 2 }, { #failures, failures[1].row })
+    assert.matches("failure store", failures[1].reason)
+  end)
+
   it("elasticsearch does not let a retry overwrite a newer version of a document", function()
     local write <const> = open("elasticsearch", { id_field = "id" })
     respond = function() return bulk_response(#requests == 1 and { 429, 201, 201 } or { 200, 200 }) end

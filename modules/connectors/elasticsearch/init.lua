@@ -26,7 +26,7 @@ local OPTIONS <const> = {
 
 -- Limits the response to what read_item() needs.
 local RESPONSE_FILTER_QUERY <const> = "filter_path=errors,items.*.status,items.*.error.type,items.*.error.reason,"
-  .. "items.*.error.caused_by.reason,items.delete._index"
+  .. "items.*.error.caused_by.reason,items.*.failure_store,items.delete._index"
 
 local DELETE_ACTION <const> = '{"delete":{'
 local CANNOT_DELETE <const> = "cannot delete the row's document, because %s: write to a single index with the action "
@@ -108,6 +108,9 @@ end
 local function parse_item_result(item)
   local result <const> = type(item) == "table" and select(2, next(item))
   if type(result) ~= "table" or math.type(result.status) ~= "integer" then return nil end
+  if result.failure_store == "used" then
+    return { reason = "the data stream rejected the document: its failure store has the reason" }
+  end
   if result.status >= 200 and result.status < 300 and not result.error then return false end
   if result.status == 404 and item.delete then return false end -- The document or its index is already gone.
   local code <const> = bulk_sender.retry_code(result.status) or is_server_fault(result.error) and "EDENIED" or nil

@@ -18,4 +18,17 @@ describe("the machine source", function()
     assert.is_true(row.disk_free > 0 and row.uptime > 0 and row.received >= 0 and row.load >= 0)
     assert.equal(require("luv").os_gethostname(), row.host)
   end)
+
+  it("warns, and reports no CPU usage, if the system hides its counters", function()
+    local uv <const>, machine <const> = require "luv", dofile "modules/connectors/machine/init.lua"
+    local cpu_info <const>, warnings <const> = uv.cpu_info, {}
+    finally(function() uv.cpu_info = cpu_info end)
+    uv.cpu_info = function() return nil end
+    local source <const> = machine.open({ every = 0.01, path = "/" }, {
+      engine = { rows = function(_, rows) return rows end }, positions = {}, stops = {},
+      log = function(_, message) warnings[#warnings + 1] = message end,
+    })
+    assert.is_nil(machine.read(source)[1].cpu)
+    assert.matches("ProcSubset", warnings[1])
+  end)
 end)

@@ -11,9 +11,13 @@ local FIRST_SAMPLE_DELAY_SECONDS <const> = 1
 local function open_source(options, context)
   local furthest_position <const> = unrepeatable_source.furthest(context, PARTITION_NAME)
   local position <const> = furthest_position or context.positions[PARTITION_NAME]
+  local counters <const> = system_stats.read_counters()
+  if counters.total == 0 then
+    context.log("warn", "cannot read the host's metrics: remove ProcSubset=pid from the systemd unit, or mount /proc")
+  end
   return {
     options = options, context = context, offset = position and position.offset or 0,
-    counters = system_stats.read_counters(), sampled_ms = loop.now_ms(),
+    counters = counters, sampled_ms = loop.now_ms(),
     interval_seconds = math.min(FIRST_SAMPLE_DELAY_SECONDS, options.every), is_behind = furthest_position ~= nil,
   }
 end
@@ -33,7 +37,9 @@ local function read_metrics_batch(self)
   local elapsed_seconds <const> = math.max(0.001, (now_ms - self.sampled_ms) / 1000)
   local record <const> = system_stats.read_gauges(self.options.path) ---@type table
   record.time = os.date "!%Y-%m-%dT%H:%M:%SZ"
-  record.cpu = 1000 * (counters.busy - previous.busy) // math.max(1, counters.total - previous.total) / 10
+  if counters.total > 0 then
+    record.cpu = 1000 * (counters.busy - previous.busy) // math.max(1, counters.total - previous.total) / 10
+  end
   record.received = rate_per_second(counters.received, previous.received, elapsed_seconds)
   record.sent = rate_per_second(counters.sent, previous.sent, elapsed_seconds)
   self.counters, self.sampled_ms, self.interval_seconds, self.has_sampled = counters, now_ms, self.options.every, true

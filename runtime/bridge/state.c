@@ -195,6 +195,7 @@ int myco__state_open(struct myco__lua_state *state, uv_loop_t *loop, const char 
     state->log = log;
     state->L = lua_newstate(myco__memory_allocate, state);
     if (!state->L) return myco_err(err, MYCO_ENOMEM, "out of memory while starting Lua");
+    *(struct myco__lua_state **)lua_getextraspace(state->L) = state; /* Coroutines copy it. */
     atomic_store(&state->watchdog.running, state->L);
     lua_gc(state->L, LUA_GCINC, GC_PAUSE_PERCENT, 0, 0);
     struct state_open_arguments args = {state, lua_path};

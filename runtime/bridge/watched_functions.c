@@ -214,7 +214,6 @@ static lua_CFunction replace_function(lua_State *L, const char *name)
 void myco__replace_watched_functions(lua_State *L)
 {
     struct myco__lua_state *state = myco__state_of(L);
-    *(struct myco__lua_state **)lua_getextraspace(L) = state; /* New coroutines copy it. */
     myco__push_weak_table(L, &sentinels_key);
     luaL_newmetatable(L, SENTINEL_METATABLE);
     myco__set_function_field(L, "__gc", finalize_sentinel);

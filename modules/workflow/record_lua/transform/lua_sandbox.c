@@ -26,10 +26,13 @@ static void *sandbox_alloc(void *data, void *memory, size_t old_size, size_t new
  * record gets only a small fraction of that limit. */
 static void on_timeout(lua_State *L, lua_Debug *event)
 {
-    (void)event;
     struct myco__transform *transform = myco__transform_of(L);
     if (transform->record_deadline_ns && uv_hrtime() < transform->record_deadline_ns) return;
     lua_sethook(L, on_timeout, LUA_MASKCOUNT, 1); /* Keeps interrupting even inside pcall(). */
+    if (!transform->has_timed_out && lua_getinfo(L, "Sl", event))
+        snprintf(transform->timeout_message, sizeof transform->timeout_message,
+            "%s:%d: the function took too long: the limit is %d ms per batch", event->short_src,
+            event->currentline, (int)(transform->batch_timeout_ns / 1000000));
     transform->has_timed_out = true;
     /* Only this error skips the handler of xpcall(), which no hook could interrupt. */
     lua_pushliteral(L, "not enough memory");
@@ -96,11 +99,7 @@ static const char *error_message(struct myco__transform *transform, int status, 
             transform->pool.max_bytes >> 20);
         return text;
     }
-    if (status == LUA_ERRMEM && transform->has_timed_out) {
-        snprintf(text, 64, "the function took too long: the limit is %d ms per batch",
-            (int)(transform->batch_timeout_ns / 1000000));
-        return text;
-    }
+    if (status == LUA_ERRMEM && transform->has_timed_out) return transform->timeout_message;
     if (status == LUA_ERRMEM) return "out of memory";
     return lua_type(L, -1) == LUA_TSTRING ? lua_tostring(L, -1)
                                           : "the function raised an error that is not a string";
@@ -160,12 +159,14 @@ void myco__transform_each_row(struct myco__transform *transform, int function,
     struct rec_batch *batch, myco__call_cb call, void *data)
 {
     lua_State *L = transform->L;
-    struct row_transform_progress loop = {batch, 0, function, call, data};
+    struct row_transform_progress loop = {batch, transform->next_row, function, call, data};
     char text[64];
     struct myco_locale *host_locale = myco_use_c_locale();
-    transform->record_deadline_ns = 0;
-    myco__watchdog_arm(&transform->watchdog_entry, uv_hrtime() + transform->batch_timeout_ns);
-    while (loop.next_row < batch->row_count) {
+    uint64_t now_ns = uv_hrtime(), limit_ns = transform->batch_timeout_ns;
+    transform->record_deadline_ns = loop.next_row ? now_ns + limit_ns / RECORD_TIME_DIVISOR : 0;
+    myco__watchdog_arm(&transform->watchdog_entry, loop.next_row ? now_ns : now_ns + limit_ns);
+    transform->next_row = 0;
+    while (loop.next_row < batch->row_count && !transform->next_row) {
         transform->pool.hit_limit = transform->has_timed_out = false;
         lua_pushcfunction(L, transform_remaining_rows);
         lua_pushlightuserdata(L, &loop);
@@ -175,6 +176,7 @@ void myco__transform_each_row(struct myco__transform *transform, int function,
         rec_fail_row(
             batch, &batch->rows[loop.next_row - 1], "%s", error_message(transform, status, text));
         lua_settop(L, 0);
+        if (transform->has_timed_out && transform->may_pause) transform->next_row = loop.next_row;
     }
     myco__view_begin(transform->view, NULL, NULL);
     myco__watchdog_disarm(&transform->watchdog_entry);

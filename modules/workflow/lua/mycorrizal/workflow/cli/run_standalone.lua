@@ -181,6 +181,7 @@ end
 ---@return boolean? is_interrupted A signal has stopped the run.
 function M.run(file, options)
   local _ <close> = setmetatable({}, { __close = sighup_reload.handle_sighup({ file, options.config }, print_error) })
+  core.watch_code(require("mycorrizal.workflow.engine.long_steps").on_overdue)
   local plan = definition_plan.load_or_print_errors(file, options.connections)
   if not plan then return EXIT_INVALID end
   local data_dir = data_directory.path(plan, options)

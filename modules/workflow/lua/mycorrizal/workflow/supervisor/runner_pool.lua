@@ -20,6 +20,7 @@ local RUNNERS_MAX <const> = 64
 local DEFAULT_STOP_TIMEOUT <const> = "30s"
 local DEFAULT_STALLED_AFTER <const> = "15s"
 local REPLY_TIMEOUT <const> = "10s"
+local SILENCE_MS_MAX <const> = 15000 -- A step may block its runner for 10 s before it is paused.
 -- If the time between two calls of list() is within this range, a client is assumed to be polling.
 local POLL_GAP_MIN_MS <const>, POLL_GAP_MAX_MS <const> = 100, 1500
 
@@ -104,13 +105,25 @@ function RunnerPool:emit_events(workflows)
   end
 end
 
+local function mark_unresponsive(runner)
+  for _, status in ipairs(runner.workflows) do
+    if status.state == "running" then
+      status.state, status.message = "stalled", "its thread has not responded: look for a blocking call in the "
+        .. "functions and custom connectors of this node's workflows, and restart the node if it does not return"
+      core.warned("workflow", ("%s: stalled: %s"):format(status.name, status.message))
+    end
+  end
+end
+
 local function on_message(self, runner, message)
+  if runner.cancel_timer and (not message or message.workflows) then runner.cancel_timer() end
   if message == nil then -- The runner has exited.
     self.running = self.running - 1
     if self.running == 0 and self.on_end then self.on_end() end
   elseif message.workflows then
     self:emit_events(message.workflows)
     runner.workflows = message.workflows
+    runner.cancel_timer = loop.after(SILENCE_MS_MAX, function() mark_unresponsive(runner) end)
   elseif message.viewer then
     local callback = self.viewers[message.viewer]
     if callback then callback(message.seen) end

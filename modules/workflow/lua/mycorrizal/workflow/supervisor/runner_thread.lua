@@ -243,6 +243,7 @@ end
 
 return function(handle, send, finish, redirect)
   backlog_gc.use_normal_pause()
+  core.watch_code(require("mycorrizal.workflow.engine.long_steps").on_overdue)
   local node <const> = node_module.new(handle, false)
   local self = setmetatable({
     node = node, supervisors = {}, paused = {}, send = send, fast_until_ms = 0, took_ms = 0, redirect = redirect,

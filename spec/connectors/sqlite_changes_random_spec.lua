@@ -1,6 +1,5 @@
 -- Applies random statements and migrations to a SQLite table, and compares its replica with it after each run of the
--- workflow. The statements observe the manual's limitations, and only a warning leads to a resync.
--- REPLICA_SEEDS=1-50 selects other seeds.
+-- workflow, which must neither fail nor ask for a resync. REPLICA_SEEDS=1-50 selects other seeds.
 
 local helper <const> = require "spec.support.helper"
 local workflow <const> = require "spec.support.workflow_once"
@@ -9,17 +8,16 @@ local FIRST_SEED <const>, LAST_SEED <const> = (os.getenv "REPLICA_SEEDS" or "1-1
 local ROUNDS <const> = 10
 local STEPS <const> = [[{ "sqlite-changes", path = "shop.db", tables = { "t" }, triggers = true },
   { "sqlite", path = "copy.db" }]]
-local RECURSIVE <const> = "pragma recursive_triggers = on; %s pragma recursive_triggers = off;"
 local ROWS <const> = "select quote(id), quote(a), quote(b), quote(c) from t order by id collate binary"
 
 local TEXT_KEYS <const> = { "'k'", "'K'", "'l'", "'L'", "'m'", "'m '", "'n'", "'o'", "'p'", "'q'" }
 local SCHEMAS <const> = {
   { key = "id integer primary key", keys = { 1, 2, 3, 4, 5, 6, 7, 8, 9 } },
   { key = "id text primary key" },
-  { key = "id text collate nocase primary key", is_collated = true },
-  { key = "id text collate nocase primary key", is_collated = true, replica_key = "id collate nocase primary key" },
-  { key = "id text collate rtrim primary key", is_collated = true, options = "without rowid" },
-  { key = "id text", is_collated = true, constraint = ", primary key (id collate nocase)" },
+  { key = "id text collate nocase primary key" },
+  { key = "id text collate nocase primary key", replica_key = "id collate nocase primary key" },
+  { key = "id text collate rtrim primary key", options = "without rowid" },
+  { key = "id text", constraint = ", primary key (id collate nocase)" },
   { key = "id text collate nocase", constraint = ", primary key (id collate binary)" },
 }
 local INDEXES <const> = { "(a)", "(a collate nocase)", "(b, a)", "(lower(a), b % 2)", "(b) where t.a > 'x'", "(c)" }
@@ -47,32 +45,30 @@ local function random_writes(schema, count)
       table.insert(choices, ("replace into t (rowid, id, a, b, c) values (%d, %s);"):format(math.random(9), row))
       table.insert(choices, ("update or replace t set rowid = %d where id = %s;"):format(math.random(9), key))
     end
-    local sql <const> = pick(choices)
-    local replaces_key <const> = sql:find "^insert or replace" or sql:find "or replace t set id"
-    statements[i] = (sql:find "rowid" or schema.is_collated and replaces_key) and RECURSIVE:format(sql) or sql
+    statements[i] = pick(choices)
   end
   return table.concat(statements, "\n")
 end
 
--- Returns a migration that ends with the same column names, and whether it may cause a warning.
-local function random_migration(schema, round, triggers_sql)
-  local drop <const> = "drop index if exists i;"
-  local add_c <const> = ("alter table t add c text(%d) %s;"):format(round, pick { "", "", "default 'u'", "default w" })
-  local index <const> = ("%s delete from t where id not in (select id from t order by id limit 1);\n"):format(drop)
-  local migration <const> = pick {
-    { "vacuum;" },
-    { "create table other (x); drop table other;" },
-    { drop },
-    { index .. ("create unique index i on t %s;"):format(pick(INDEXES)), may_warn = true },
-    { index .. ("create unique index i on t %s;"):format(pick(INDEXES)), may_warn = true },
-    { drop .. "alter table t drop c;" .. add_c },
-    { drop .. "alter table t drop b; alter table t drop c; alter table t add b int;" .. add_c },
-    { ("alter table t rename a to d; %s alter table t rename d to a;"):format(
-      ("replace into t values (%s, 'y', 2, 'v');"):format(schema.keys and 1 or "'n'")) },
-    { create_sql(schema, "new") .. [[insert into new select id, upper(a), b, c from t where b is not 1;
-      drop table t; alter table new rename to t;]] .. triggers_sql, may_warn = true },
+-- Returns a migration that ends with the same columns.
+local function random_migration(schema, triggers)
+  local drop <const> = "drop index if exists i; drop index if exists j;"
+  local add_c <const> = ("alter table t add c text %s;"):format(pick { "", "", "", "default 'u'", "default w" })
+  local index <const> = ("%s create unique index %s on t %s;"):format(drop, pick { "i", "j" }, pick(INDEXES))
+  local new_index <const> = "delete from t where id not in (select id from t order by id limit 1);\n" .. index
+  local rebuild <const> = create_sql(schema, "new") .. ("insert or ignore into new select %s;"):format(pick {
+    "id, upper(a), b, c from t where b is not 1", "* from t where b is not 2",
+    schema.keys and "10 - id, a, b, c from t" or "upper(id), a, b, c from t",
+  }) .. "drop table t; alter table new rename to t;" .. triggers.create
+  return pick {
+    "vacuum;", "create table other (x); drop table other;", drop, new_index, new_index, rebuild, rebuild .. "vacuum;",
+    new_index .. random_writes(schema, 8) .. drop,
+    drop .. "alter table t drop c;" .. add_c,
+    drop .. "alter table t drop b; alter table t drop c; alter table t add b int;" .. add_c,
+    ("alter table t rename a to d; replace into t values (%s, 'y', 2, 'v'); alter table t rename d to a;"):format(
+      schema.keys and 1 or "'n'"),
+    triggers.drop .. random_writes(schema, 4) .. triggers.create,
   }
-  return migration[1], migration.may_warn
 end
 
 describe("a replica of a SQLite table after random statements and migrations", function()
@@ -96,23 +92,18 @@ describe("a replica of a SQLite table after random statements and migrations", f
         ask(create_sql({ key = schema.replica_key or schema.keys and schema.key or "id text primary key" }, "t"),
           "copy.db")
         workflow.succeed(folder, STEPS)
-        for round = 1, ROUNDS do
-          local migration, may_warn = "", false
-          if math.random(3) > 1 then
-            migration, may_warn = random_migration(schema, round,
-              ask "select sql || ';' from sqlite_schema where type = 'trigger' and tbl_name = 't'")
-          end
+        for _ = 1, ROUNDS do
+          local migration <const> = math.random(3) == 1 and "" or random_migration(schema, {
+            create = ask "select sql || ';' from sqlite_schema where type = 'trigger'",
+            drop = ask "select 'drop trigger ' || quote(name) || ';' from sqlite_schema where type = 'trigger'",
+          })
           local sql <const> = random_writes(schema, math.random(0, 3)) .. migration
             .. random_writes(schema, math.random(0, 8))
           history = ("%s\n-- The workflow runs.\n%s"):format(history, sql)
           ask(sql)
           local ran <const> = workflow.run(folder, STEPS)
           assert.equal(0, ran.status, ran.err .. history)
-          if ran.err:find("workflow resync", 1, true) then
-            assert(may_warn, ran.err .. history)
-            assert.equal(0, helper.run { "workflow", "resync", folder .. "/flow.lua", "t" }.status)
-            workflow.succeed(folder, STEPS)
-          end
+          assert.is_nil(ran.err:find("workflow resync", 1, true), ran.err .. history)
           assert.equal(ask(ROWS), ask(ROWS, "copy.db"), history)
         end
       end)

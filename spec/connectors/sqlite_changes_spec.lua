@@ -98,9 +98,19 @@ describe("the sqlite-changes source", function()
     run('slot = "it_2", ' .. options, nil, "--from", "start", "--yes")
     local removal <const> = require("connectors.sqlite-changes.triggers").removal_command("it", folder .. "/shop.db")
     assert.equal(0, helper.run_program({ "sh", "-c", removal }).status)
-    assert.equal("mycorrizal_changes_it_2.t", ask [[select name from sqlite_schema
+    assert.equal("mycorrizal_changes_it_2.t\nmycorrizal_changes_it_2.t.digests", ask [[select name from sqlite_schema
       where type = 'table' and name like 'mycorrizal%']])
     ask "insert into t values (3, 3)"
+  end)
+
+  it("skips the pending deletes with --from now, also after a later change of the schema", function()
+    ask "create table t (id integer primary key); insert into t values (1), (2)"
+    local options <const> = 'tables = { "t" }, triggers = true'
+    run(options)
+    ask "delete from t where id = 1"
+    assert.equal("", (run(options, nil, "--from", "now", "--yes")))
+    ask "vacuum; delete from t where id = 2"
+    assert.equal('{"_op":"delete","_table":"t","id":2}\n', (run(options)))
   end)
 
   it("records changes through an index, so that its triggers do not scan the change table", function()

@@ -141,6 +141,18 @@ describe("a replica of a SQLite table", function()
     ["the last column is added again with a default"] = {
       "", "alter table t drop b; alter table t add b int default 2",
     },
+    ["the last column is added again with the same definition"] = {
+      "", "alter table t drop b; alter table t add b int",
+    },
+    ["a rebuild changes and omits rows, and a VACUUM follows"] = {
+      "", rebuild("", "id, upper(a), b from t where id > 1") .. "vacuum",
+    },
+    ["REPLACE deletes a row through a new unique index"] = {
+      "", "create unique index i on t (a); replace into t values (4, 'y', 4)",
+    },
+    ["REPLACE deletes a row through a unique index that is dropped again"] = {
+      "", "create unique index i on t (a); replace into t values (4, 'y', 4); drop index i",
+    },
     ["a generated column gets another expression"] = {
       ", c as (b + 1)", "alter table t drop c; alter table t add c as (b + 2)",
     },
@@ -180,28 +192,58 @@ describe("a replica of a SQLite table", function()
       alter table t add d; alter table t rename to u; alter table u rename to t; vacuum]])
   end)
 
-  it("gets the pending changes, and one warning is logged, after the source is rebuilt with its triggers", function()
+  it("gets only the pending changes and the rows that differ after the source is rebuilt with its triggers", function()
     sync(TABLE:format "" .. ROWS)
-    local log <const> = sync(with_triggers("delete from t where id = 1;" .. rebuild("", "* from t")))
-    assert.matches("t: the table was rebuilt.*workflow verify.*workflow resync", log)
-    assert.matches('"records":1', log)
+    sync "update t set b = 7; insert into t values (4, 'w', 4)"
+    assert.matches('"records":1,', sync(with_triggers("delete from t where id = 1;" .. rebuild("", "* from t"))))
     assert_equal "a rebuild that copies the rows"
-    assert.not_matches("rebuilt", sync "")
-    assert.matches("rebuilt", sync(with_triggers(rebuild("", "id, upper(a), b from t where id = 2"))))
-    assert.equal(0, command("resync", "t").status)
-    assert.not_matches("rebuilt", sync "vacuum")
-    assert_equal "a resync"
+    assert.matches('"records":2,', sync(with_triggers(rebuild("", "id, replace(a, 'y', 'Y'), b from t where id < 4"))))
+    assert_equal "a rebuild that changes rows"
+    assert.matches('"records":0', sync "vacuum")
   end)
 
-  it("needs no new copy or warning after the source is restored from a dump that reorders its tables", function()
+  it("keeps the rows of other writers, and loses the omitted rows, after a rebuild with copy = false", function()
+    sync(TABLE:format "", "copy = false")
+    sync(ROWS, "copy = false")
+    ask("insert into t (id) values (9)", "copy.db")
+    sync(with_triggers(rebuild(", c", "*, 1 from t where id > 1")), "copy = false")
+    assert.equal("2\n3\n9", ask("select id from t", "copy.db"))
+  end)
+
+  for name, sql in pairs {
+    ["the hidden rowid"] = "replace into t (rowid, id) values (1, 'm'); update or replace t set oid = 1 where id = 'l'",
+    ["another case of the key"] = "replace into t (id) values ('K'); update or replace t set id = 'L' where id = 'k'",
+  } do
+    it("drops the rows that REPLACE deletes through " .. name, function()
+      sync "create table t (id text collate nocase primary key, _rowid_); insert into t (id) values ('k'), ('l')"
+      sync(sql)
+      assert.equal(ask "select id from t", ask("select id from t", "copy.db"))
+    end)
+  end
+
+  it("follows a source that is rebuilt WITHOUT ROWID and written to before the workflow runs", function()
+    sync("create table t (id text primary key, a text, b int);" .. ROWS)
+    sync(with_triggers [[create table new (id text primary key, a text, b int) without rowid;
+      insert into new select * from t; drop table t; alter table new rename to t; $triggers;
+      replace into t values (1, 'w', 4); update t set b = 5; alter table t drop a]])
+    assert_equal "the rebuild"
+  end)
+
+  it("misses no REPLACE if a migration drops the BEFORE triggers to rename and drop an indexed column", function()
+    sync(TABLE:format "" .. ROWS .. "create unique index i on t (a)")
+    sync(ask "select 'drop trigger ' || quote(name) || ';' from sqlite_schema where name glob '*.before_*'"
+      .. "alter table t rename a to c; replace into t values (4, 'y', 4); drop index i; alter table t drop c")
+    assert_equal "the migration"
+  end)
+
+  it("needs no new copy after the source is restored from a dump that reorders its tables", function()
     sync(TABLE:format ", unique (a)" .. ROWS)
     ask "delete from t where id = 1"
-    local dump <const> = ask ".dump mycorrizal_changes_flow.t" .. ask ".dump t" .. ask ".dump sqlite_sequence"
-      .. with_triggers "$triggers"
+    local dump <const> = ask ".dump mycorrizal_changes_flow.t" .. ask ".dump mycorrizal_changes_flow.t.digests"
+      .. ask ".dump t" .. ask ".dump sqlite_sequence" .. with_triggers "$triggers"
     assert(os.remove(folder .. "/shop.db"))
     local log <const> = sync(dump)
     assert.equal("t", ask "select name from sqlite_schema where type = 'table' order by rowid desc limit 1")
-    assert.not_matches("rebuilt", log)
     assert.matches('"records":1', log)
     assert_equal "a restore"
   end)
@@ -260,17 +302,20 @@ describe("a replica of a SQLite table", function()
     helper.wait_until("the renamed column", 60, function()
       return ask("select * from t where id = 1", "copy.db") == "1|x|7|x"
     end)
-    ask "update t set b = 8"
+    ask "create unique index i on t (b) where id > 2; insert or replace into t values (5, 'w', 4)"
+    helper.wait_until("the delete", 60, function() return ask("select sum(id) from t", "copy.db") == "9" end)
+    ask "update t set b = id"
     assert.equal("t: equal (3 rows)\n", command "verify".out)
     ask("update t set b = 0 where id = 1", "copy.db")
     assert.matches("different: 1 changed", command "verify".out)
   end)
 
-  it("receives all 50,001 rows again after a column with a default is added", function()
+  it("receives all 50,001 rows after a column with a default is added, and only the deletes of a rebuild", function()
     sync(TABLE:format "" .. [[with recursive n(i) as (select 1 union all select i + 1 from n where i < 50001)
       insert into t (id) select i from n]])
     sync "alter table t add c default 1"
     assert.equal("50001", ask("select sum(c) from t", "copy.db"))
+    assert.matches('"records":2,', sync(with_triggers(rebuild(", c", "* from t where id not in (1, 50001)"))))
   end)
 
   it("stays unchanged, and the workflow fails, if the key column is renamed", function()
@@ -289,18 +334,10 @@ describe("a replica of a SQLite table", function()
     assert.equal("4", ask("select id from t", "copy.db"))
   end)
 
-  it("is reported as possibly stale if REPLACE ran before the triggers were updated for a new unique index", function()
+  it("makes the workflow fail if the table of digests is dropped", function()
     sync(TABLE:format "" .. ROWS)
-    sync "create unique index b on t (b)"
-    sync "insert or replace into t values (4, 'w', 1)"
-    assert_equal "an index without changes"
-    ask "create unique index a on t (a); insert or replace into t values (5, 'y', 5)"
-    assert.matches("t: .*REPLACE.*workflow verify.*workflow resync", sync "")
-    assert.not_matches("REPLACE", sync "")
-    assert.equal(1, command("verify").status)
-    assert.equal(0, command("resync", "t").status)
-    sync "drop index b; alter table t drop b; insert or replace into t values (6, 'z')"
-    assert_equal "a resync"
+    ask 'drop table "mycorrizal_changes_flow.t.digests"'
+    assert.matches("changes may be missing. Use --from start", workflow.run(folder, STEPS:format "").err, 1, true)
   end)
 
   for name, sql in pairs {

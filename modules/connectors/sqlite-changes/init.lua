@@ -59,6 +59,8 @@ local OPTIONS <const> = {
 ---@field captured connectors.sqlite.captured_table
 ---@field position connectors.sqlite.changes.position
 ---@field stops connectors.sqlite.changes.position[] Later positions that some destinations already have, in order.
+---@field is_new boolean? No record has been delivered, and the rows have not been compared yet.
+---@field next_comparison_ms number? Until then, only a change of this table's definition causes a comparison.
 ---@field is_copying boolean?
 ---@field must_truncate boolean? The copy replaces earlier rows, and its truncate record has not been delivered.
 ---@field needs_position boolean? The start position must be delivered, even without any records.
@@ -106,15 +108,11 @@ local function open_table(handle, captured, is_installed)
   if stored_position and (not is_installed or latest_change_number < stored_position.number) then
     return table_errors.check(context, captured.name, nil, TRIGGERS_REMOVED:format(captured.name), "EINVAL")
   end
-  local ok
-  if not is_installed and not context.dry then
-    ok, message, code = triggers.create_triggers(session, handle.slot, captured)
-    if not ok then return nil, message, code end
-  end
+  local ok = is_installed or context.dry
+  if not ok then ok, message, code = triggers.create_triggers(session, handle.slot, captured) end
+  if not ok then return nil, message, code end
   local stops <const> = table.move(context.stops[part_name] or {}, 1, #(context.stops[part_name] or {}), 1, {})
   table.sort(stops, is_position_before)
-  ok, message, code = schema_changes.follow(handle, captured, is_installed and (stored_position or stops[1]) or nil)
-  if not ok then return nil, message, code end
   local is_copying <const> = not stored_position and (handle.options.copy or resyncs) and context.start ~= "now"
     or stored_position and stored_position.key ~= nil
   local position <const> = stored_position or { offset = 0, number = latest_change_number }
@@ -125,6 +123,7 @@ local function open_table(handle, captured, is_installed)
       .. "beginning" or " is copied, because the workflow has not read it before"))
   end
   return {
+    is_new = not (is_installed and (stored_position or stops[1])),
     name = part_name, captured = captured, position = position, stops = stops, is_copying = is_copying,
     must_truncate = is_copying and not stored_position and is_replaced,
     needs_position = not stored_position and not is_copying, stored_number = position.number, trimmed_number = 0,
@@ -152,12 +151,6 @@ local function open_tables(handle)
     local ok <const>, message, code = add_table(handle, table_states, name)
     if not ok then return nil, message, code end
   end
-  local has_end <const> = handle.context.once and not handle.context.dry
-  for _, part in ipairs(has_end and table_states or {}) do
-    local message, code
-    part.end_number, message, code = triggers.latest_number(handle.session, part.captured)
-    if not part.end_number then return nil, message, code end
-  end
   return table_states
 end
 
@@ -166,12 +159,15 @@ local function check_triggers(handle)
   for _, part in ipairs(handle.parts) do
     local captured_table, is_installed, code = inspect_table(handle, part.captured.name)
     if not captured_table then return nil, is_installed, code end
-    if not is_installed and not handle.context.dry then
+    local needs_digests <const> = not part.is_new and (handle.definitions[captured_table.name] or {}).schema_version
+    if (not is_installed or needs_digests and not captured_table.has_digests) and not handle.context.dry then
       return table_errors.check(handle.context, captured_table.name, nil,
         TRIGGERS_REMOVED:format(captured_table.name), "EINVAL")
     end
-    local ok <const>, message, err_code = schema_changes.follow(handle, captured_table, part.position)
+    local is_upgrade <const> = not (part.is_new or needs_digests)
+    local ok <const>, message, err_code = schema_changes.follow_indexes(handle, captured_table, is_upgrade)
     if not ok then return nil, message, err_code end
+    if not deep_equal(captured_table, part.captured) then part.next_comparison_ms = nil end
     part.captured = captured_table
   end
   return true
@@ -192,22 +188,33 @@ local function describe_tables(handle)
   return true
 end
 
--- Loads the tables at the first call. Later calls check them again if the database's schema has changed.
-local function refresh_tables(handle)
+-- Checks the tables if the database's schema has changed.
+local function check_schema(handle)
   local result, message, code = handle.session:query "pragma schema_version"
   if not result then return nil, message, code end
   local schema_version <const> = result[1][1] -- A change during the check, even one of the triggers, causes another.
-  if handle.parts and handle.schema_version == schema_version then return true end
-  if handle.parts then
-    result, message, code = check_triggers(handle)
-    if not result then return nil, message, code end
-  else
-    handle.parts, message, code = open_tables(handle)
-    if not handle.parts then return nil, message, code end
-  end
-  result, message, code = describe_tables(handle)
+  if handle.schema_version == schema_version then return true end
+  result, message, code = check_triggers(handle)
+  if result then result, message, code = describe_tables(handle) end
   handle.schema_version = result and schema_version
   return result, message, code
+end
+
+-- Loads the tables at the first call. The second check keeps new triggers from causing a second comparison.
+local function refresh_tables(handle)
+  local ok, message, code
+  if not handle.parts then handle.parts, message, code = open_tables(handle) end
+  if not handle.parts then return nil, message, code end
+  ok, message, code = check_schema(handle)
+  if ok then ok, message, code = check_schema(handle) end
+  for _, part in ipairs(handle.context.dry and {} or handle.parts) do
+    if ok then ok, message, code = schema_changes.compare_rows(handle, part) end
+    if ok and handle.context.once and not part.end_number then
+      part.end_number, message, code = triggers.latest_number(handle.session, part.captured)
+      ok = part.end_number
+    end
+  end
+  return ok, message, code
 end
 
 local function connect_database(handle)

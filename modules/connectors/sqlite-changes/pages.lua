@@ -2,6 +2,7 @@
 -- records, but at least 1 if the batch must be delivered.
 
 local deep_equal <const> = require "mycorrizal.util.deep_equal"
+local digests <const> = require "connectors.sqlite-changes.digests"
 local sqlite_session <const> = require "connectors.sqlite.session"
 local triggers <const> = require "connectors.sqlite-changes.triggers"
 
@@ -27,6 +28,8 @@ local function begin_copy(handle, part)
   local message, code
   if not change_number then change_number, message, code = triggers.latest_number(handle.session, part.captured) end
   if not change_number then return nil, message, code end
+  local ok <const>, err, err_code = digests.update(handle, part, change_number)
+  if not ok then return nil, err, err_code end
   part.position = { offset = part.position.offset, number = change_number }
   return true
 end
@@ -120,9 +123,11 @@ function M.read_changes(handle, part, must_deliver)
     return math.max(count, 1)
   end
   if count == 0 and not position.settling and not must_deliver then return 0 end
+  local number <const> = count > 0 and math.tointeger(tonumber(key[1])) or position.number
+  local ok <const>, message, code = digests.update(handle, part, stop_position and position.number or number)
+  if not ok then return nil, message, code end
   part.position = {
-    offset = position.offset + math.max(count, 1), settling = has_more and needs_all or nil,
-    number = count > 0 and math.tointeger(tonumber(key[1])) or position.number,
+    offset = position.offset + math.max(count, 1), settling = has_more and needs_all or nil, number = number,
   }
   return math.max(count, 1)
 end

@@ -6,12 +6,10 @@
 --
 -- Each key appears once, with its latest number, so the change table has no more rows than the table has had keys. A
 -- row's values are read from the table when its change is delivered, so a new column needs no change to the triggers.
--- If the table has other unique indexes, two more triggers record the rows that an insert or update conflicts with.
+-- If a row can conflict with one that has another key, two more triggers record that row before an insert or update.
 
-local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local sqlite_session <const> = require "connectors.sqlite.session"
 local target_table <const> = require "connectors.sqlite.target_table"
-local task <const> = require "mycorrizal.task"
 local unique_indexes <const> = require "connectors.sqlite-changes.unique_indexes"
 
 local M <const> = {}
@@ -19,11 +17,11 @@ local M <const> = {}
 local NAME_PREFIX <const> = "mycorrizal_changes_"
 local OPERATIONS <const> = { "insert", "update", "delete" }
 local CONFLICT_OPERATIONS <const> = { "insert", "update" }
-local RECORDED_ROWS_MAX <const>, RECORDING_PAUSE <const> = 50000, "100ms" -- The application writes in the pauses.
 
 local COLUMNS_SQL <const> = [[select c.name, c.type, c.dflt_value, c."notnull", c.hidden, s.sql, s.rowid, c.pk,
-    (select t.coll = 'binary' collate nocase from pragma_index_list(s.name) i, pragma_index_xinfo(i.name) t
-      where i.origin = 'pk' and t.key and t.cid = c.cid)
+    (select lower(t.coll) from pragma_index_list(s.name) i, pragma_index_xinfo(i.name) t
+      where i.origin = 'pk' and t.key and t.cid = c.cid),
+    (select 1 from pragma_index_list(s.name) i, pragma_index_xinfo(i.name) t where i.origin = 'pk' and t.cid = -1)
   from pragma_table_xinfo(%s) c left join sqlite_schema s on s.type = 'table' and s.name = %s collate nocase]]
 
 ---@class connectors.sqlite.captured_column
@@ -32,14 +30,16 @@ local COLUMNS_SQL <const> = [[select c.name, c.type, c.dflt_value, c."notnull", 
 ---@field default string?
 ---@field not_null boolean
 ---@field is_generated boolean
----@field expression string? The expression of a generated column.
----@field is_collated boolean? Its collation is not BINARY, so different strings can be equal.
 
 ---@class connectors.sqlite.captured_table A table whose changes the triggers capture.
 ---@field name string
 ---@field change_table string The quoted name of its change table.
----@field schema_row integer? Its rowid in sqlite_schema.
+---@field digest_table string The quoted name of its table of digests.
+---@field has_digests boolean? That table exists.
+---@field schema_row integer? Its rowid in sqlite_schema, which a rebuild changes.
 ---@field keys string[]
+---@field key_collations string[] The collations of the primary key's index.
+---@field has_hidden_rowid boolean?
 ---@field has_collated_key boolean?
 ---@field binary_keys table<string, true> The collated columns that the primary key compares with BINARY.
 ---@field has_other_unique boolean?
@@ -64,6 +64,7 @@ local function join_key_columns(keys, format, separator, binary_keys)
   end
   return table.concat(parts, separator or ", ")
 end
+M.join_key_columns = join_key_columns
 
 --- Returns the condition that joins the table, `r`, with its change table, `c`. An earlier spelling of a collated key
 --- is read as a delete, but only if the row follows, because a destination may treat both spellings as one key.
@@ -98,6 +99,8 @@ end
 
 local function trigger_name(slot_name, name, op) return ("%s%s.%s"):format(M.name_prefix(slot_name), name, op) end
 
+local function digest_name(slot, name) return ("%s%s.digests"):format(M.name_prefix(slot), name) end
+
 local function trigger_sql(slot, captured, op)
   return ("CREATE TRIGGER %s after %s on %s begin %s; end"):format(
     sqlite_session.quote_name(trigger_name(slot, captured.name, op)), op, sqlite_session.quote_name(captured.name),
@@ -124,12 +127,28 @@ local function conflict_statements(captured, op, index)
   for i, key in ipairs(captured.keys) do
     values[i] = "(select +" .. sqlite_session.quote_name(key) .. conflict_search(captured, op, index)
   end
-  local row <const> = ("%s from %s where case when (select name from sqlite_master where rowid = %d) = %s or %s end")
-    :format(table.concat(values, ", "), unique_indexes.fallback_row(captured.columns, index.condition),
+  local is_found <const> = not index.name and "exists (select 1" .. conflict_search(captured, op, index)
+    or ("case when (select name from sqlite_master where rowid = %d) = %s or %s end"):format(
       index.schema_row, sqlite_session.quote_text(index.name), conflict_branch(captured, op, index))
+  local row <const> = ("%s from %s where %s"):format(
+    table.concat(values, ", "), unique_indexes.fallback_row(captured.columns, index.condition), is_found)
   local change_table <const>, key_columns <const> = captured.change_table, join_key_columns(captured.keys, "K")
   return ("delete from %s where (%s) in (select %s); insert into %s (op, %s) select 'update', %s;"):format(
     change_table, key_columns, row, change_table, key_columns, row)
+end
+
+-- Returns nil if the table needs no such trigger. Implicit conflicts are rare, so a WHEN clause saves their statements.
+local function conflict_trigger_sql(name, captured, op)
+  local body <const>, searches <const> = {}, {}
+  for i, index in ipairs(unique_indexes.list_implicit(captured)) do
+    body[i] = conflict_statements(captured, op, index)
+    searches[i] = "exists (select 1" .. conflict_search(captured, op, index)
+  end
+  for _, index in ipairs(captured.indexes) do body[#body + 1] = conflict_statements(captured, op, index) end
+  local when <const> = captured.indexes[1] and ""
+    or (" when (select %s from %s)"):format(table.concat(searches, " or "), unique_indexes.fallback_row({}, ""))
+  return body[1] and ("CREATE TRIGGER %s before %s on %s%s begin %s end"):format(
+    sqlite_session.quote_name(name), op, sqlite_session.quote_name(captured.name), when, table.concat(body, " "))
 end
 
 local function contains(installed_sql, statement) return (installed_sql or ""):find(statement, 1, true) ~= nil end
@@ -139,19 +158,22 @@ local function read_definition(session, slot, captured)
   local name <const> = sqlite_session.quote_text(captured.name)
   local rows, message, code = session:query(COLUMNS_SQL:format(name, name))
   if not rows then return nil, message, code end
-  local parsed <const> = unique_indexes.parse_columns(rows[1] and rows[1][6] or "")
+  local is_collated <const> = unique_indexes.find_collated_columns(rows[1] and rows[1][6] or "")
   for i, row in ipairs(rows) do
-    captured.schema_row = row[7] or nil
-    captured.columns[i] = merge_tables(parsed[i] or {},
-      { name = row[1], type = row[2], default = row[3] or nil, not_null = row[4] == 1, is_generated = row[5] > 1 })
-    if captured.columns[i].is_collated and row[8] > 0 then
-      captured.has_collated_key, captured.binary_keys[row[1]] = true, row[9] == 1 or nil
+    captured.schema_row, captured.has_hidden_rowid = row[7] or nil, row[10] == 1
+    captured.columns[i] =
+      { name = row[1], type = row[2], default = row[3] or nil, not_null = row[4] == 1, is_generated = row[5] > 1 }
+    if row[8] > 0 then captured.keys[row[8]], captured.key_collations[row[8]] = row[1], row[9] or "binary" end
+    if is_collated[i] and row[8] > 0 then
+      captured.has_collated_key, captured.binary_keys[row[1]] = true, row[9] == "binary" or nil
     end
   end
   captured.indexes, message, code = unique_indexes.list(session, captured.name, captured.columns)
   if not captured.indexes then return nil, message, code end
-  rows, message, code = session:query(("select name, sql from sqlite_schema where tbl_name collate nocase in (%s, %s)")
-    :format(name, sqlite_session.quote_text(M.name_prefix(slot) .. captured.name)))
+  rows, message, code = session:query(([[select name, sql from sqlite_schema
+    where tbl_name collate nocase in (%s, %s, %s)]]):format(name,
+    sqlite_session.quote_text(M.name_prefix(slot) .. captured.name),
+    sqlite_session.quote_text(digest_name(slot, captured.name))))
   for _, row in ipairs(rows or {}) do captured.installed[row[1]] = row[2] end
   return rows, message, code
 end
@@ -171,8 +193,9 @@ function M.inspect_table(session, slot, name)
       .. 'connector with by = "rowid"'):format(name), "EINVAL"
   end
   local captured <const> = {
-    name = name, keys = target.keys, change_table = sqlite_session.quote_name(M.name_prefix(slot) .. name),
+    name = name, keys = {}, change_table = sqlite_session.quote_name(M.name_prefix(slot) .. name),
     has_other_unique = target.has_other_unique, columns = {}, indexes = {}, installed = {}, binary_keys = {},
+    digest_table = sqlite_session.quote_name(digest_name(slot, name)), key_collations = {},
   }
   local ok
   ok, message, code = session:query "savepoint inspection" -- A migration may run meanwhile.
@@ -180,6 +203,7 @@ function M.inspect_table(session, slot, name)
   if ok then ok, message, code = session:query "release inspection" end
   if not ok then return nil, message, code end
   local installed <const> = captured.installed
+  captured.has_digests = installed[digest_name(slot, name)] ~= nil
   for _, op in ipairs(CONFLICT_OPERATIONS) do
     for _, index in ipairs(captured.indexes) do
       captured.has_uncovered_index = captured.has_uncovered_index
@@ -201,6 +225,7 @@ local function drop_sql(slot, name)
     sql[#sql + 1] = "drop trigger if exists " .. sqlite_session.quote_name(trigger_name(slot, name, "before_" .. op))
   end
   sql[#sql + 1] = "drop table if exists " .. sqlite_session.quote_name(M.name_prefix(slot) .. name)
+  sql[#sql + 1] = "drop table if exists " .. sqlite_session.quote_name(digest_name(slot, name))
   return table.concat(sql, ";\n")
 end
 
@@ -229,16 +254,19 @@ function M.create_triggers(session, slot, captured)
   sql[#sql + 1] = "commit"
   local ok, message, code = session:query(table.concat(sql, ";\n"))
   if not ok then session:query "rollback" end
-  captured.installed = {}
   return ok, message, code
 end
 
---- Returns the statements that make the triggers match the table's unique indexes and the collation of its key.
+--- Returns the statements that make the triggers match the table's unique indexes and the collation of its key, and
+--- that create the table of digests.
 ---@param slot string
 ---@param captured connectors.sqlite.captured_table
 ---@return string[]
 function M.trigger_updates(slot, captured)
-  local sql <const> = {}
+  local sql <const>, keys <const> = {}, join_key_columns(captured.keys, "K")
+  if not captured.has_digests then
+    sql[1] = ("create table %s (%s, digest, primary key (%s)) without rowid"):format(captured.digest_table, keys, keys)
+  end
   local function replace(name, wanted)
     if wanted == captured.installed[name] then return end
     sql[#sql + 1] = "drop trigger if exists " .. sqlite_session.quote_name(name)
@@ -249,34 +277,10 @@ function M.trigger_updates(slot, captured)
     replace(update_name, trigger_sql(slot, captured, "update"))
   end
   for _, op in ipairs(CONFLICT_OPERATIONS) do
-    local name <const>, body <const> = trigger_name(slot, captured.name, "before_" .. op), {}
-    for i, index in ipairs(captured.indexes) do body[i] = conflict_statements(captured, op, index) end
-    local wanted <const> = body[1] and ("CREATE TRIGGER %s before %s on %s begin %s end"):format(
-      sqlite_session.quote_name(name), op, sqlite_session.quote_name(captured.name), table.concat(body, " "))
-    replace(name, wanted)
+    local name <const> = trigger_name(slot, captured.name, "before_" .. op)
+    replace(name, conflict_trigger_sql(name, captured, op))
   end
   return sql
-end
-
---- Records every row of a table as updated, in short transactions.
----@param session connectors.sqlite.session
----@param captured connectors.sqlite.captured_table
----@return any done
----@return string? message
----@return string? code
-function M.record_all_rows(session, captured)
-  local rows, message, code = session:query(([[drop table if exists temp.mycorrizal_keys;
-    create temp table mycorrizal_keys as select %s from %s; select count(*) from temp.mycorrizal_keys]]):format(
-    join_key_columns(captured.keys, "+N as K"), sqlite_session.quote_name(captured.name)))
-  if not rows then return nil, message, code end
-  for first = 1, rows[1][1], RECORDED_ROWS_MAX do
-    if first > 1 then task.sleep(RECORDING_PAUSE) end
-    rows, message, code = session:query(([[insert or replace into %s (op, %s)
-      select 'update', * from temp.mycorrizal_keys where rowid between %d and %d]]):format(
-      captured.change_table, join_key_columns(captured.keys, "K"), first, first + RECORDED_ROWS_MAX - 1))
-    if not rows then return nil, message, code end
-  end
-  return session:query "drop table temp.mycorrizal_keys"
 end
 
 --- Returns the number of a table's latest captured change, or 0 if there is none.

@@ -8,8 +8,8 @@ local M <const> = {}
 local quote_name <const>, quote_text <const> = sqlite_session.quote_name, sqlite_session.quote_text
 
 ---@class connectors.sqlite.unique_index
----@field name string
----@field schema_row integer Its rowid in sqlite_schema, which VACUUM can change.
+---@field name string? The hidden rowid and the primary key have none.
+---@field schema_row integer? Its rowid in sqlite_schema, which VACUUM can change.
 ---@field condition string
 
 local TERMS_SQL <const> = [[select i.name, t.seqno, t.name, t.coll, s.sql,
@@ -17,6 +17,7 @@ local TERMS_SQL <const> = [[select i.name, t.seqno, t.name, t.coll, s.sql,
   from pragma_index_list(%s) i, pragma_index_xinfo(i.name) t, sqlite_schema s
   where i."unique" and i.origin <> 'pk' and t.key and s.type = 'index' and s.name = i.name order by i.name, t.seqno]]
 
+local ROWID_NAMES <const> = { "oid", "rowid", "_rowid_" } -- A column can have any of these names.
 local CLOSERS <const> = { ["'"] = "'", ['"'] = '"', ["`"] = "`", ["["] = "]", ["--"] = "\n", ["/*"] = "*/" }
 
 -- Returns SQL without its comments, and a copy of that in which quoted text is overwritten with underscores.
@@ -55,18 +56,14 @@ local function parse_index(sql)
   return expressions, rest:match "^%s*%a+(.+)"
 end
 
---- Returns the properties that no pragma has for each column of a CREATE TABLE statement. Table constraints follow.
+--- Returns whether each column of a CREATE TABLE statement has a collation other than BINARY. No pragma reports that.
 ---@param sql string
----@return { expression: string?, is_collated: boolean }[]
-function M.parse_columns(sql)
+---@return boolean[]
+function M.find_collated_columns(sql)
   local columns <const> = {}
   for i, item in ipairs((split_list(sql))) do
-    local first <const>, after <const> = item.outline:match ".*%f[%w]as%s*()#+()"
     local collation_at <const> = item.outline:match ".*%f[%w_]collate%f[^%w]()"
-    columns[i] = {
-      expression = first and item.sql:sub(first, after - 1),
-      is_collated = collation_at ~= nil and not item.sql:lower():find("^%W*binary%f[^%w_]", collation_at),
-    }
+    columns[i] = collation_at ~= nil and not item.sql:lower():find("^%W*binary%f[^%w_]", collation_at)
   end
   return columns
 end
@@ -109,11 +106,32 @@ end
 ---@param condition string
 ---@return string
 function M.fallback_row(columns, condition)
-  local fields <const> = { "1" }
-  for i, column in ipairs(mentioned_columns(columns, condition)) do
-    fields[i] = "null as " .. quote_name(column.name)
+  local fields <const> = { "null as " .. table.concat(ROWID_NAMES, ", null as ") } -- For a rebuild WITHOUT ROWID.
+  for _, column in ipairs(mentioned_columns(columns, condition)) do
+    fields[#fields + 1] = "null as " .. quote_name(column.name)
   end
   return ("(select %s) as new"):format(table.concat(fields, ", "))
+end
+
+--- Returns the conflicts in which REPLACE deletes a row with another key although no other index is involved: the
+--- hidden rowid, and another spelling of a collated key.
+---@param captured connectors.sqlite.captured_table
+---@return connectors.sqlite.unique_index[]
+function M.list_implicit(captured)
+  local indexes <const>, by_name <const>, equal <const>, identical <const> = {}, {}, {}, {}
+  for _, column in ipairs(captured.columns) do by_name[column.name:lower()] = column end
+  for _, name in ipairs(captured.has_hidden_rowid and ROWID_NAMES or {}) do
+    if not by_name[name] then indexes[1] = { condition = ("%s = new.%s"):format(name, name) } end
+  end
+  local is_collated = false
+  for i, key in ipairs(captured.keys) do
+    local comparison <const> = ("%s = %s collate "):format(quote_name(key), new_value(by_name[key:lower()]))
+    equal[i], identical[i] = comparison .. quote_name(captured.key_collations[i]), comparison .. "binary"
+    is_collated = is_collated or captured.key_collations[i] ~= "binary"
+  end
+  local condition <const> = ("%s and not (%s)"):format(table.concat(equal, " and "), table.concat(identical, " and "))
+  indexes[#indexes + 1] = is_collated and { condition = condition } or nil
+  return indexes
 end
 
 --- Returns the unique indexes of a table, except for its primary key.

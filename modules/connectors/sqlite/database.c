@@ -2,6 +2,7 @@
 #include <sqlite3.h>
 #include <stdio.h>
 
+#include "base/hash.h"
 #include "base/mem.h"
 #include "connectors/worker_thread.h"
 #include "platform/thread.h"
@@ -33,6 +34,29 @@ static void save_error(struct sq_database *database, int code)
     snprintf(response->message, sizeof response->message, "%s", message);
 }
 
+static uint64_t hash_value(sqlite3_value *value)
+{
+    int type = sqlite3_value_type(value);
+    if (type == SQLITE_FLOAT) { /* Its conversion to text would lose digits. */
+        double number = sqlite3_value_double(value);
+        return myco_hash(&number, sizeof number);
+    }
+    const void *bytes = sqlite3_value_blob(value);
+    return myco_hash(bytes ? bytes : "", (size_t)sqlite3_value_bytes(value)) + (uint64_t)type;
+}
+
+/* The SQL function mycorrizal_digest(name, value, ...), whose results sqlite-changes stores. A null
+ * does not count, so an empty new column changes no digest. Sums of the 56-bit results fit in SQL. */
+static void digest_columns(sqlite3_context *context, int count, sqlite3_value **arguments)
+{
+    uint64_t sum = 0;
+    for (int i = 0; i + 1 < count; i += 2) {
+        if (sqlite3_value_type(arguments[i + 1]) == SQLITE_NULL) continue;
+        sum += myco_hash_mix(hash_value(arguments[i]), hash_value(arguments[i + 1]));
+    }
+    sqlite3_result_int64(context, (int64_t)(sum >> 8));
+}
+
 static void open_file(struct sq_database *database)
 {
     sqlite3 *handle = NULL;
@@ -40,6 +64,9 @@ static void open_file(struct sq_database *database)
     myco_mutex_lock(&database->worker.lock);
     database->handle = handle;
     myco_mutex_unlock(&database->worker.lock);
+    if (!rc)
+        rc = sqlite3_create_function(
+            handle, "mycorrizal_digest", -1, SQLITE_UTF8, NULL, digest_columns, NULL, NULL);
     if (rc) {
         save_error(database, rc);
         return;

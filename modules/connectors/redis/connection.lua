@@ -1,4 +1,5 @@
--- The connection options of the Redis connector, and a connection that is reopened after it breaks.
+-- The connection options of the Redis connector, and a connection that is reopened after it breaks. Its users close
+-- it after a transient error reply (EBUSY), such as READONLY, because the address may then lead to a new primary.
 
 local password_file <const> = require "mycorrizal.connector.password_file"
 local redis <const> = require "mycorrizal.io.redis"
@@ -54,6 +55,19 @@ end
 function ServerConnection:close()
   if self.client then self.client:close() end
   self.client = nil
+end
+
+--- Passes on the results of a pipeline, but fails if one of its replies is an error.
+---@param replies any[]?
+---@param ... string? the message and the code
+---@return any[]?
+---@return string? message
+---@return string? code
+function M.checked(replies, ...)
+  for _, reply in ipairs(replies or {}) do
+    if redis.reply_error(reply) then return nil, redis.reply_error(reply) end
+  end
+  return replies, ...
 end
 
 return M

@@ -13,6 +13,7 @@ local redis <const> = require "mycorrizal.io.redis"
 local M <const> = {}
 
 local EPOCH_HASH_FIELD <const> = "" -- the hash field that holds the writer's epoch; all other fields hold positions
+local WATCH_WARNING <const> = "records may be duplicated after a timeout, because the Redis user may not run WATCH"
 
 M.batch = "256KiB"
 M.options = {
@@ -44,6 +45,8 @@ for name, option in pairs(connection.options) do M.options[name] = option end
 ---@field private server connectors.redis.server
 ---@field private owner myco.workflow.position_owner
 ---@field private positions_key string the key of the hash that stores the positions
+---@field private has_position table<string, true?> the partitions whose position the server must have
+---@field private is_watch_denied boolean?
 
 function M.open(options, context)
   local target_count = (options.stream and 1 or 0) + (options.list and 1 or 0) + (options.key and 1 or 0)
@@ -54,7 +57,7 @@ function M.open(options, context)
     options = options, context = context, server = server, owner = connector_positions.owner(context, options.home),
     as = options.as or (options.stream and "fields" or "json"), ttl_ms = math.floor(options.ttl * 1000),
     positions_key = table.concat({ "mycorrizal:positions", options.home or context.home or "", context.name,
-      context.edge or context.step }, ":"),
+      context.edge or context.step }, ":"), has_position = {},
   }
 end
 
@@ -74,16 +77,19 @@ function M.positions(self)
   if message then return nil, message, code end
   local commands = { { "MULTI" }, { "HSET", self.positions_key, EPOCH_HASH_FIELD, self.owner.epoch }, { "EXEC" } }
   if self.context.start ~= nil then table.insert(commands, 2, { "DEL", self.positions_key }) end
-  reply, message, code = client:pipeline(commands)
+  reply, message, code = connection.checked(client:pipeline(commands))
+  if reply then reply, message, code = connection.checked(reply[#reply]) end
+  if code == "EBUSY" then self.server:close() end
   if not reply then return nil, message, code end
-  message, code = redis.reply_error(reply[#reply])
-  if message then return nil, message, code end
+  for partition in pairs(positions) do self.has_position[partition] = true end
   return positions
 end
 
 function M.forget(self, partitions)
+  for _, partition in ipairs(partitions) do self.has_position[partition] = nil end
   local client, message, code = self.server:ensure_connected()
   if client then client, message, code = client:call("HDEL", self.positions_key, table.unpack(partitions)) end
+  if code == "EBUSY" then self.server:close() end
   if not client then return nil, message, code end
   return true
 end
@@ -99,19 +105,24 @@ local function watch_position(self, client, batch_position)
   local key <const> = self.options.stream or self.options.list
   local replies, message, code = client:pipeline {
     { "WATCH", self.positions_key }, { "HMGET", self.positions_key, EPOCH_HASH_FIELD, batch_position.part },
-    { "TYPE", key or self.positions_key },
+    key and { "TYPE", key },
   }
+  if replies and select(2, redis.reply_error(replies[1])) == "EDENIED" then
+    if not self.is_watch_denied then self.context.log("warn", WATCH_WARNING) end
+    replies[1], self.is_watch_denied = "OK", true
+  end
+  replies, message, code = connection.checked(replies, message, code)
   if not replies then return nil, message, code end
   local reply <const>, type_error <const> = replies[2], check_key_type(self.options, replies[3])
   if type_error then return nil, type_error, "EEXISTS" end
-  message, code = redis.reply_error(reply)
-  if message then return nil, message, code end
   if not reply[1] then
     return nil, ("the Redis key %s, which stored this workflow's positions, no longer exists: restart the workflow")
       :format(self.positions_key), "EIO"
   end
   message, code = connector_positions.fenced(self.owner, math.tointeger(tonumber(reply[1])) or 0)
   if message then return nil, message, code end
+  if not reply[2] and self.has_position[batch_position.part] then return "elsewhere" end
+  self.has_position[batch_position.part] = reply[2] and true or nil
   return connector_positions.classify_batch(reply[2] and json.decode(reply[2]) or nil, batch_position)
 end
 
@@ -160,26 +171,31 @@ local function add_record_commands(self, commands, fields, line, changes, row)
   end
 end
 
--- Returns the commands of the transaction, and the failures of the records that it omits.
+-- Returns the commands of the transaction, and the failures of the records that it omits. The field `row` of
+-- a record's last command identifies the record.
 local function build_transaction(self, batch, batch_position, changes)
   local commands, failures = { { "MULTI" } }, {}
   local lines <const> = batch:sample(1, batch:count())
   for fields, row in batch:rows() do
     local reason = add_record_commands(self, commands, fields, lines[row], changes, row)
-    if reason then failures[#failures + 1] = { row = row, reason = reason } end
+    if reason then failures[#failures + 1] = { row = row, reason = reason } else commands[#commands].row = row end
   end
   commands[#commands + 1] = { "HSET", self.positions_key, batch_position.part, json.encode(batch_position.to) }
   commands[#commands + 1] = { "EXEC" }
   return commands, failures
 end
 
--- Returns the first error among the replies: the reason why a transaction was aborted, or why one of its commands
--- failed, for example because a key's type changed after it was checked.
-local function first_error(replies)
-  for _, reply in ipairs(replies) do
-    local message, code = redis.reply_error(reply)
-    if message then return message, code end
+-- Redis commits a transaction even if some commands fail, for example because a key's type has changed. The position
+-- is then past their records, so this stores those as failed, and then passes the error on.
+local function keep_failed_commands(commands, results, batch_position, message, code)
+  local failures <const>, reason = {}, nil
+  for i, result in ipairs(results) do
+    reason = reason or redis.reply_error(result)
+    local row <const> = commands[i + 1].row
+    if row and reason then failures[#failures + 1], reason = { row = row, reason = reason }, nil end
   end
+  local _, keep_error <const> = batch_position.keep(failures)
+  return nil, keep_error or message, keep_error and "EINVAL" or code
 end
 
 ---@param self table The handle from open(), whose `options` are values and not declarations.
@@ -192,6 +208,7 @@ function M.write(self, batch, batch_position)
   local position_status
   position_status, message, code = watch_position(self, client, batch_position)
   if position_status ~= "go" then client:pipeline { { "UNWATCH" } } end
+  if code == "EBUSY" then self.server:close() end
   if position_status == "done" then return true end
   if position_status == "elsewhere" then
     return false, "the workflow's position in Redis has changed unexpectedly: another writer changed it, or the server "
@@ -206,16 +223,17 @@ function M.write(self, batch, batch_position)
     if not is_stored then return nil, message, code end
   end
   local replies
-  replies, message, code = client:pipeline(commands)
+  replies, message, code = connection.checked(client:pipeline(commands))
   core.fault "redis.done"
+  if code == "EBUSY" then self.server:close() end
   if not replies then return nil, message, code end
   local exec_reply <const> = replies[#replies]
   if not exec_reply then
     return nil, "another writer changed the position stored in Redis during this write", "EBUSY"
   end
-  message, code = first_error(replies)
-  if not message then message, code = first_error(exec_reply) end
-  if message then return nil, message, code end
+  self.has_position[batch_position.part] = true
+  replies, message, code = connection.checked(exec_reply)
+  if not replies then return keep_failed_commands(commands, exec_reply, batch_position, message, code) end
   return true, failures
 end
 

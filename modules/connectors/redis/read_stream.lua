@@ -1,8 +1,10 @@
 -- Reads a Redis stream, and detects entries that were trimmed before they were read. Entry IDs are not consecutive, so
 -- a position holds both the last ID read and `count`: how many of all entries ever added are accounted for. After each
 -- read, XINFO STREAM tells how many entries were ever added and how many remain. `count` is nil on Redis 6.2, which
--- does not report the number added, and in positions that earlier releases stored.
+-- does not report the number added, and in positions that earlier releases stored. `hash` identifies the last entry
+-- read, because a producer may assign its ID again after the server has lost data.
 
+local core <const> = require "mycorrizal.core"
 local gaps <const> = require "mycorrizal.connector.gaps"
 local record_encoding <const> = require "mycorrizal.connector.record_encoding"
 local redis <const> = require "mycorrizal.io.redis"
@@ -45,6 +47,8 @@ function M.entry_to_record(entry)
   return entry[1] == "json" and #entry == 2 and entry[2] or fields
 end
 
+local function hash_entry(entry) return core.hash(table.concat(entry[2], "\0")) end
+
 -- Interprets the reply to XINFO STREAM. Returns false if the user may not run that command.
 ---@return connectors.redis.stream_state|false|nil
 ---@return string? message
@@ -68,7 +72,7 @@ local function parse_stream_info(self, reply)
   return false
 end
 
--- Returns the two commands whose replies check_continuity() needs: one for the last entry read, one for the stream.
+-- Returns the commands whose replies check_for_missing_entries() needs: for the last entry read, and for the stream.
 local function gap_check_commands(self)
   local id <const> = self.position.id or ZERO_ID
   return { "XRANGE", self.options.stream, id, id }, { "XINFO", "STREAM", self.options.stream }
@@ -81,6 +85,10 @@ local function check_for_missing_entries(self, state, previous, entries)
   if state.exists and M.precedes(state.last, position.id) then
     return gaps.replaced(("the Redis stream %s ends at ID %s, but the workflow has read up to %s: the stream was "
       .. "recreated, or the server lost data"):format(name, state.last, position.id))
+  end
+  if position.hash and previous[1] and hash_entry(previous[1]) ~= position.hash then
+    return gaps.replaced(("the entry %s of the Redis stream %s has changed since the workflow read it: the stream was "
+      .. "recreated, or the server lost data"):format(position.id, name))
   end
   local count <const> = state.added and position.count
   if state.first and not M.precedes(position.id, state.first) then
@@ -143,7 +151,7 @@ function M.begin(self, client)
     local read_count
     read_count, message, code = check_for_missing_entries(self, state, replies[1], {})
     if read_count == nil then return nil, message, code end
-    self.position = { id = self.position.id, count = self.position.id == last_id and added_count or read_count or nil }
+    self.position.count = self.position.id == last_id and added_count or read_count or nil
   end
   return true
 end
@@ -209,7 +217,11 @@ function M.read(self, client)
   if has_reached_end and is_end_stored then
     self.position = stop
   else
-    self.position = { id = id, count = state and id == state.last and state.added or count and count + #entries or nil }
+    local last_entry <const> = entries[#entries] or replies[2][1]
+    self.position = {
+      id = id, count = state and id == state.last and state.added or count and count + #entries or nil,
+      hash = last_entry and last_entry[1] == id and hash_entry(last_entry) or nil,
+    }
   end
   self.lag, self.added = estimate_lag(self, state, entries), state and state.added or nil
   return lines, has_reached_end

@@ -7,6 +7,7 @@
 
 local backlog_gc <const> = require "mycorrizal.connector.backlog_gc"
 local connection <const> = require "connectors.redis.connection"
+local core <const> = require "mycorrizal.core"
 local gaps <const> = require "mycorrizal.connector.gaps"
 local read_stream <const> = require "connectors.redis.read_stream"
 local record <const> = require "mycorrizal.record" --[[@as any]] -- resp_lines() is not part of the public API.
@@ -18,6 +19,7 @@ local M <const> = {}
 
 local RECORD_SIZE_ESTIMATE <const>, PAGE_SIZE_MAX <const> = 128, 1000
 local LIST_PAGE_SIZE_MAX <const> = 4096 -- A script can pass a command fewer than 8,000 arguments.
+local FETCH_COMMANDS <const> = { string = "GET", hash = "HGETALL" } -- by key type
 local BLMOVE_WAIT_S <const> = 5 -- how long BLMOVE waits for a new element
 
 -- Moves a page of elements atomically, at a fraction of the cost of one LMOVE each. It copies them before it removes
@@ -62,9 +64,10 @@ for name, option in pairs(connection.options) do M.options[name] = option end
 ---@field private processing_key string lists: the key of the processing list
 ---@field private trimmed_offset integer lists: how many elements have been trimmed from the processing list
 ---@field private acked_offset integer? lists: the offset up to which the processing list may be trimmed
----@field private client myco.io.redis? lists: the connection of the previous read, to detect a reconnect
+---@field private client myco.io.redis? lists and keys: the connection of the previous read, to detect a reconnect
+---@field private run_id string? keys: identifies the server process, because a SCAN cursor is valid only in one
 ---@field private is_script_rejected boolean? lists: the server does not run MOVE_SCRIPT for this user
----@field private reconnect_offset integer? lists: the offset at the last reconnect; see recheck_after_reconnect()
+---@field private reconnect_offset integer? lists: the offset at the last reconnect; see read_list()
 ---@field private furthest table? keys: the position of the destination that is furthest ahead
 ---@field private overflow string? why the current page does not fit in the batch
 ---@field private lag integer? records that remain to be read; nil if unknown
@@ -74,32 +77,59 @@ function M.before(a, b)
   return read_stream.precedes(a.id, b.id)
 end
 
-local function load_trimmed_offset(self, client)
-  local stored_offset, message, code = client:call("GET", self.processing_key .. ":first")
-  if stored_offset == nil then return nil, message, code end
-  self.trimmed_offset, self.client = math.tointeger(tonumber(stored_offset or 0)) or 0, client
-  return true
+-- Returns the highest offset that the source has reached, or that a destination has stored.
+local function furthest_offset(self)
+  return math.max(self.position.offset or 0, (unrepeatable_source.furthest(self.context, self.part) or {}).offset or 0)
 end
 
-local function init_list_position(self, client)
-  local ok, message, code = load_trimmed_offset(self, client)
-  if not ok then return nil, message, code end
-  self.acked_offset = self.position.offset -- the previous run may have crashed before removing these elements
-  self.position.offset = math.max(self.position.offset or 0, self.trimmed_offset)
+-- Loads the offset of the processing list, and returns whether the list reaches the furthest offset. If it does not,
+-- the server has lost data. WATCH, if permitted, keeps a delayed trim from an old connection from being applied twice.
+local function load_processing_list(self, client)
+  local key <const> = self.processing_key .. ":first"
+  local replies, message, code = client:pipeline { { "WATCH", key }, { "GET", key } }
+  if replies then message, code = redis.reply_error(replies[2]) end
+  if message then return nil, message, code end
+  self.trimmed_offset = math.tointeger(tonumber(replies[2] or 0)) or 0
+  local last_index <const> = furthest_offset(self) - self.trimmed_offset - 1
+  if last_index < 0 then return true end
+  replies, message, code = client:call("LRANGE", self.processing_key, last_index, last_index)
+  return replies and replies[1] ~= nil, message, code
+end
+
+-- Removes `count` elements from the processing list, and gives the first remaining one this offset.
+local function trim(self, client, count, offset)
+  local replies, message, code = connection.checked(client:pipeline {
+    { "MULTI" }, { "LTRIM", self.processing_key, count, -1 }, { "SET", self.processing_key .. ":first", offset },
+    { "EXEC" },
+  })
+  if replies then replies, message, code = connection.checked(replies[4]) end
+  if not replies then return nil, message or "another connection has trimmed the list", code or "EBUSY" end
+  self.trimmed_offset = offset
   return true
 end
 
 -- Once all destinations have acknowledged elements, removes them from the processing list.
 local function trim_acknowledged(self, client)
-  local acked_offset <const> = self.acked_offset
-  if not acked_offset or acked_offset <= self.trimmed_offset then return true end
-  local replies, message, code = client:pipeline {
-    { "MULTI" }, { "LTRIM", self.processing_key, acked_offset - self.trimmed_offset, -1 },
-    { "SET", self.processing_key .. ":first", acked_offset }, { "EXEC" },
-  }
-  if replies then message, code = redis.reply_error(replies[4]) end
-  if message then return nil, message, code end
-  self.trimmed_offset = acked_offset
+  if not self.acked_offset or self.acked_offset <= self.trimmed_offset then return true end
+  return trim(self, client, self.acked_offset - self.trimmed_offset, self.acked_offset)
+end
+
+local function init_list_position(self, client)
+  local is_intact <const>, message, code = load_processing_list(self, client)
+  if is_intact == nil then return nil, message, code end
+  local stored_offset <const> = self.position.offset
+  -- The previous run may have crashed before it removed the acknowledged elements.
+  self.acked_offset, self.client = stored_offset, client
+  self.position.offset = stored_offset or self.context.stops[self.part] and 0 or self.trimmed_offset
+  if not is_intact then -- Renumber the elements, so that no destination takes them for ones that it has.
+    self.context.log("warn", ("the Redis server has lost data of the list %s, so elements may be repeated")
+      :format(self.part))
+    return trim(self, client, 0, furthest_offset(self))
+  end
+  if stored_offset and stored_offset < self.trimmed_offset then -- This is harmless if only the position is outdated.
+    self.context.log("warn", ("%d elements of the Redis list %s were acknowledged after the stored position: if a "
+      .. "destination has lost them, they cannot be read again"):format(self.trimmed_offset - stored_offset, self.part))
+  end
   return true
 end
 
@@ -112,14 +142,6 @@ local function next_batch_element_limit(self)
     end
   end
   return max_elements
-end
-
--- A crashed server may have lost its last second of writes, including our LTRIMs and any from destinations.
--- Destinations detect such losses, so after a reconnect, remove no elements until they have acknowledged a new one.
-local function reset_acks_on_reconnect(self, client)
-  if client == self.client then return true end
-  self.reconnect_offset, self.acked_offset = self.position.offset, nil
-  return load_trimmed_offset(self, client)
 end
 
 local function move_one_by_one(self, client, limit)
@@ -164,17 +186,31 @@ local function read_elements(self, client, first, last, key)
 end
 
 local function read_list(self, client)
-  local ok, message, code = reset_acks_on_reconnect(self, client)
+  -- A crashed server may have lost its last second of writes, including our LTRIMs and any from destinations.
+  -- Destinations detect such losses, so after a reconnect, remove no elements until they have acknowledged a new one.
+  if client ~= self.client then
+    self.client, self.reconnect_offset, self.acked_offset = client, self.position.offset, nil
+  end
+  local ok, message, code = load_processing_list(self, client)
+  if ok == false then -- A destination on the same server has lost the same writes, so load all positions again.
+    self.context.reopen()
+    return nil, "the Redis server has lost data", "EIO"
+  end
   if ok then ok, message, code = trim_acknowledged(self, client) end
   if not ok then return nil, message, code end
+  if self.position.offset < self.trimmed_offset then -- A destination that is ahead skips this batch, so it is empty.
+    self.position = { offset = self.trimmed_offset }
+    return {}, true
+  end
   local first_index <const>, limit = self.position.offset - self.trimmed_offset, next_batch_element_limit(self)
+  local last_index <const> = first_index + limit - 1
   local count
-  count, message, code = read_elements(self, client, first_index, first_index + limit - 1)
+  count, message, code = read_elements(self, client, first_index, last_index)
   if count == 0 and self.context.dry then -- A dry run reads once, and must leave the elements in their list.
     count, message, code = read_elements(self, client, 0, limit - 1, self.options.list)
   elseif count == 0 then
     count, message, code = move_elements(self, client, limit)
-    if count and count > 0 then count, message, code = read_elements(self, client, -count, -1) end
+    if count and count > 0 then count, message, code = read_elements(self, client, first_index, last_index) end
   end
   if not count then return nil, message, code end
   self.lag = count < limit and 0 or client:call("LLEN", self.options.list) -- errors surface at the next read
@@ -191,38 +227,42 @@ local function read_list(self, client)
   return {}
 end
 
--- Returns the values and the types of the keys, in two round trips. Only strings and hashes are fetched.
-local function fetch_values(client, keys)
-  local commands = {}
-  for i, key in ipairs(keys) do commands[i] = { "TYPE", key } end
-  local types, message, code = client:pipeline(commands)
-  if not types then return nil, message, code end
+-- Returns the strings and hashes among the keys as JSON lines, in two round trips.
+local function fetch_values(self, client, keys)
+  local type_commands <const>, commands <const>, lines <const> = {}, {}, {}
+  for i, key in ipairs(keys) do type_commands[i] = { "TYPE", key } end
+  local replies, message, code = connection.checked(client:pipeline(type_commands))
+  if not replies then return nil, message, code end
   for i, key in ipairs(keys) do
-    commands[i] = types[i] == "string" and { "GET", key } or types[i] == "hash" and { "HGETALL", key } or { "ECHO", "" }
+    if FETCH_COMMANDS[replies[i]] then commands[#commands + 1] = { FETCH_COMMANDS[replies[i]], key } end
   end
-  local values
-  values, message, code = client:pipeline(commands)
-  return values, values and types or message, code
+  replies, message, code = connection.checked(client:pipeline(commands))
+  if not replies then return nil, message, message:find "WRONGTYPE" and "EAGAIN" or code end -- A key was replaced.
+  for i, value in ipairs(replies) do
+    if type(value) == "table" then value = value[1] and read_stream.entry_to_record(value) end
+    local id_field <const> = self.options.id and { [self.options.id] = commands[i][2] }
+    if value then lines[#lines + 1] = record_encoding.line(value, id_field) end -- Otherwise the key was deleted.
+  end
+  return lines
 end
 
 local function read_keys(self, client)
-  if self.position.cursor == "0" then return false end
-  local scan_reply, message, code = client:call("SCAN", self.position.cursor or 0, "MATCH", self.options.keys, "COUNT",
-    self.page_size)
-  if not scan_reply then return nil, message, code end
-  local values, types
-  values, types, code = fetch_values(client, scan_reply[2])
-  if not values then return nil, types, code end
-  local encoded = {}
-  for i, key in ipairs(scan_reply[2]) do
-    local value = values[i]
-    if types[i] == "hash" then value = read_stream.entry_to_record(value) end
-    if value and (types[i] == "string" or types[i] == "hash") then
-      encoded[#encoded + 1] = record_encoding.line(value, self.options.id and { [self.options.id] = key })
-    end
+  local cursor = self.position.cursor
+  if cursor == "0" then return false end
+  if client ~= self.client then -- If the server does not identify itself, assume that it has restarted.
+    local info <const> = client:call("INFO", "server") or ""
+    self.client, self.run_id = client, info:match "run_id:(%w+)" or core.hash(tostring(math.random(0)))
   end
-  self.position = { offset = (self.position.offset or 0) + 1, cursor = scan_reply[1] }
-  return encoded
+  if cursor and self.position.run_id ~= self.run_id then
+    self.context.log("warn", "the Redis server may have restarted, so all keys are read again")
+    cursor = nil
+  end
+  local page, message, code = client:call("SCAN", cursor or 0, "MATCH", self.options.keys, "COUNT", self.page_size)
+  local lines
+  if page then lines, message, code = fetch_values(self, client, page[2]) end
+  if not lines then return nil, message, code end
+  self.position = { offset = (self.position.offset or 0) + 1, cursor = page[1], run_id = self.run_id }
+  return lines, page[1] == "0" -- The end is stored even without keys, so that the next run starts a new scan.
 end
 
 local READ_MODES <const> = {
@@ -260,7 +300,7 @@ end
 
 function M.read(self)
   if self.furthest then
-    self.position, self.furthest = { offset = self.furthest.offset, cursor = self.position.cursor }, nil
+    self.position.offset, self.furthest = self.furthest.offset, nil
     return self.batch, self.part, self.position
   end
   while true do
@@ -271,6 +311,7 @@ function M.read(self)
     clear_batch(self)
     lines, message, code = self.mode.read(self, client)
     backlog_gc.set(self, lines and (self.lag or 0) > 0)
+    if code == "EBUSY" then self.server:close() end
     if lines == nil then return nil, message, code end
     if not lines then return nil end
     if lines[1] or message then -- Here `message` is not an error: if true, the batch is returned even without lines.
@@ -298,7 +339,7 @@ function M.close(self)
   -- Trim on a new connection, as the current one may be blocked. If that fails, the next run trims instead.
   self.server:close()
   local client <const> = self.options.list and self.server:ensure_connected()
-  if client then trim_acknowledged(self, client) end
+  if client and load_processing_list(self, client) then trim_acknowledged(self, client) end
   self.server:close()
 end
 

@@ -95,6 +95,7 @@ function M.new(run, step, overrides)
     selects_rows = function() return replica_paths.any_transform_from(step, unchanged_columns.selects_rows) end,
     upserts = function() return upserts(step) end,
     is_running = function() return run.status == "running" end,
+    reopen = function() return run:request_reopening() end, -- The source must then fail.
     log = function(level, message) options.log(level, ("%s: %s"):format(step.name, message)) end,
   }
   for name, value in pairs(overrides) do context[name] = value end

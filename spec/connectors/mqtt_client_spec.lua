@@ -46,6 +46,21 @@ describe("the MQTT client", function()
     end
   end)
 
+  it("reports a rejected subscription after the messages that arrive in the same read", function()
+    local connection <close> = connect { CONNACK, "\x90\5\0\1\0\1\x87" .. "\x31\6\0\1a\0on" }
+    assert(connection:subscribe({ "a", "b" }, 1))
+    assert.equal("on", assert(connection:receive())[1].payload)
+    assert.is_false(connection:is_subscribed())
+    assert.matches("rejected the subscription to b", (select(2, connection:receive())))
+  end)
+
+  it("delivers a new QoS 2 message with the packet ID of an unreleased one, as after a broker's rollback", function()
+    local NEW <const>, REPEATED <const> = "\x34\7\0\1a\0\7\0", "\x3C\7\0\1a\0\7\0"
+    local connection <close> = connect { CONNACK, NEW .. "x", REPEATED .. "x", NEW .. "y" }
+    connection:acknowledge(assert(connection:receive()))
+    assert.equal("y", assert(connection:receive())[1].payload)
+  end)
+
   it("pings as often as the broker's Server Keep Alive requires", function()
     local _ <close>, written <const> = connect { CONNACK }
     -- Without the Server Keep Alive property, the client would ping only every 15 seconds.

@@ -8,6 +8,8 @@ local contract = require "spec.support.contract"
 local helper = require "spec.support.helper"
 local listening = require "spec.support.listening_workflow"
 local mosquitto = require "spec.support.mosquitto"
+local mqtt = require "connectors.mqtt"
+local mqtt_client = require "connectors.mqtt.client"
 local packets = require "connectors.mqtt.packets"
 local record = require "mycorrizal.record"
 local records = require "connectors.mqtt.records"
@@ -110,6 +112,80 @@ describe("the mqtt source", function()
     for _, each in ipairs(source:records()) do assert.not_equal("old/a", each._topic) end
   end)
 
+  -- The source uses 3.1.1 only if the broker rejects version 5, so this runs it in the test's process and sets that.
+  local function listen(url, version, topics, place)
+    local heard <const> = { lines = "", log = "" }
+    heard.context = {
+      engine = record.engine(), place = place, remember = function() return true end,
+      log = function(_, text) heard.log = heard.log .. text .. "\n" end,
+      keep = function(lines)
+        heard.lines = heard.lines .. lines
+        return true
+      end,
+    }
+    local connect <const> = mqtt_client.connect
+    mqtt_client.connect = function(session, options)
+      session.version = version
+      return connect(session, options)
+    end
+    local handle <const> =
+      assert(mqtt.listen({ url = url, topics = topics, qos = 1, session = 600, client = "c" }, heard.context))
+    return setmetatable(heard, { __close = function()
+      mqtt_client.connect = connect
+      mqtt.close(handle)
+    end })
+  end
+
+  for _, version in ipairs { 5, 4 } do
+    it(("restores a subscription that the broker has lost, and repeats no retained message (protocol level %d)")
+      :format(version), function()
+      local own <close> = mosquitto.start()
+      own:publish("a", "retained", "-r")
+      do
+        local heard <close> = listen(own.url, version, { "a" })
+        helper.wait_until("the retained message", 20, function() return heard.lines:find "retained" end)
+      end
+      own:publish("c", "first", "-r")
+      -- The stored state lists b, which the session lacks, as after the broker has loaded an older snapshot.
+      local heard <close> = listen(own.url, version, { "a", "b", "c" }, { topics = { "a", "b" }, qos = 1 })
+      helper.wait_until("a message on b", 20, function()
+        own:publish("b", "new")
+        return heard.lines:find "new"
+      end)
+      own:publish("a", "last")
+      helper.wait_until("the last message", 20, function() return heard.lines:find "last" end)
+      assert.matches("first", heard.lines)
+      assert.equal(1, select(2, heard.lines:gsub("_retained", "")))
+    end)
+  end
+
+  it("delivers a new topic's retained message behind a backlog, but no repeated one (protocol level 4)", function()
+    local own <close> = mosquitto.start()
+    own:publish("a", "old", "-r")
+    own:publish("b", "new", "-r")
+    do
+      local heard <close> = listen(own.url, 4, { "a" })
+      helper.wait_until("the retained message", 20, function() return heard.lines:find "old" end)
+    end
+    assert.equal(0, own:publish_lines("a", ("queued\n"):rep(200), 1):wait_end())
+    local heard <close> = listen(own.url, 4, { "a", "b" }, { topics = { "a" }, qos = 1 })
+    helper.wait_until("the new topic's retained message", 20, function() return heard.lines:find "new" end)
+    own:publish("a", "last")
+    helper.wait_until("the last message", 20, function() return heard.lines:find "last" end)
+    assert.equal(202, select(2, heard.lines:gsub("\n", "")))
+  end)
+
+  it("warns if the broker grants a lower QoS", function()
+    local own <close> = mosquitto.start()
+    own:stop()
+    local settings <close> = assert(io.open(own.folder .. "/mosquitto.conf", "r+"))
+    local text <const> = settings:read "a":gsub("allow_anonymous true", "%0\nmax_qos 0")
+    assert(settings:seek "set" and settings:write(text) and settings:flush())
+    own:go_on()
+    local limited <close> = listening.start(("{ 'mqtt', url = %q, topics = 'a' }"):format(own.url))
+    assert.matches("granted only QoS 0 for a", limited:said())
+  end)
+
   it("passes the connector conformance suite", function()
     -- The conformance checks stall the source, and a broker with the default queue limit would then drop messages.
     local broker <close> = mosquitto.start(mosquitto.UNLIMITED_QUEUE) -- luacheck: ignore 431
@@ -125,7 +201,7 @@ describe("the mqtt source", function()
         away = function() broker:stop() end, back = function() broker:go_on() end,
       }
     end
-    assert.same({}, contract.wrong(require "connectors.mqtt", new_place, function(heard, first, last)
+    assert.same({}, contract.wrong(mqtt, new_place, function(heard, first, last)
       helper.wait_until("a broker that knows it", 20, function() return heard.said:find "subscribed to" end)
       local wanted <const> = heard.kept + last - first + 1
       contract.say(first, last, line, function(lines)

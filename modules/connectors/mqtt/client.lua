@@ -11,6 +11,8 @@ local CONNECT_TIMEOUT <const> = "10s"
 local DISCONNECT_TIMEOUT <const> = "1s"
 local KEEP_ALIVE_SECONDS <const> = 30
 local RECEIVE_MAXIMUM <const> = 1000 -- unacknowledged messages that the broker may have in flight
+local DUP_FLAG <const> = 8
+local DRAIN_PINGS_MAX <const> = 1000 -- round trips after which a queue that is never empty counts as drained
 local PACKET_SIZE_MAX <const> = 4 << 20
 local OVERSIZED_PREFIX_BYTES <const> = 128 * 1024 -- bytes of an oversized packet to read, for its topic and properties
 
@@ -18,9 +20,15 @@ local OVERSIZED_PREFIX_BYTES <const> = 128 * 1024 -- bytes of an oversized packe
 ---@field client string the MQTT client ID
 ---@field version integer
 ---@field received table<integer, true> packet IDs of stored QoS 2 messages that the broker has not yet released
+---@field log fun(level: string, message: string)
 
 ---@class connectors.mqtt.client
 ---@field is_session_present boolean the broker resumed an existing session
+---@field private qos integer? the requested QoS
+---@field private refusal { message: string, code: string }? why the broker rejected a request or disconnected
+---@field private renewal { topics: string[], qos: integer, pings_left: number, is_sent: boolean? }? see renew()
+---@field private pending_pings integer
+---@field private is_quiet boolean? only ping responses have arrived since the renewal's last ping
 ---@field private connection myco.io.stream|myco.io.tls
 ---@field private session connectors.mqtt.session
 ---@field private buffer string received bytes that have not been parsed yet
@@ -92,7 +100,7 @@ local function open_connection(session, options)
   if not connection then return nil, message, code end
   local self, is_open = setmetatable({
     connection = connection, session = session, buffer = "", skip_bytes = 0, last_packet_id = 0, pending_topics = {},
-    received_ms = loop.now_ms(), keep_alive = KEEP_ALIVE_SECONDS,
+    received_ms = loop.now_ms(), keep_alive = KEEP_ALIVE_SECONDS, pending_pings = 0,
   }, Client), false
   local _ <close> = setmetatable({}, { __close = function() -- also runs on a timeout
     if not is_open then connection:close() end
@@ -102,6 +110,11 @@ local function open_connection(session, options)
   return self
 end
 
+local function ping(self)
+  self.pending_pings = self.pending_pings + 1
+  return self.connection:write(packets.PING)
+end
+
 local function keep_alive_loop(self)
   while true do
     task.sleep(self.keep_alive / 2)
@@ -109,7 +122,7 @@ local function keep_alive_loop(self)
       self.timeout_message = "the broker stopped responding"
       return self.connection:close()
     end
-    if not self.connection:write(packets.PING) then return end
+    if not ping(self) then return end
   end
 end
 
@@ -138,7 +151,7 @@ end
 ---@return string? message
 ---@return string? code
 function Client:subscribe(topics, qos)
-  self.last_packet_id = self.last_packet_id + 1
+  self.last_packet_id, self.qos = self.last_packet_id + 1, qos
   self.pending_topics[self.last_packet_id] = topics
   return self.connection:write(packets.encode_subscribe(self.last_packet_id, topics, qos, self.session.version))
 end
@@ -153,38 +166,65 @@ function Client:unsubscribe(topics)
   return self.connection:write(packets.encode_unsubscribe(self.last_packet_id, topics, self.session.version))
 end
 
+--- Subscribes again to topics that the session should have. Version 3.1.1 then repeats their retained messages, which
+--- look like undelivered ones in the broker's queue. So receive() drains the queue, subscribes, and marks retained
+--- messages with `is_repeated` until it has drained the queue again.
+---@param topics string[]
+---@param qos integer
+---@return true?
+---@return string? message
+---@return string? code
+function Client:renew(topics, qos)
+  if self.session.version == 5 then return self:subscribe(topics, qos) end
+  local has_changes <const> = self.last_packet_id > 0 -- A new topic's retained messages may follow a long backlog.
+  self.renewal = { topics = topics, qos = qos, pings_left = has_changes and math.huge or DRAIN_PINGS_MAX }
+  return true
+end
+
+-- The queue is drained if everything was acknowledged before a ping, and only the response has arrived since.
+local function continue_renewal(self, renewal)
+  if self.is_quiet or renewal.pings_left == 0 then
+    self.renewal = not renewal.is_sent and { is_sent = true, pings_left = DRAIN_PINGS_MAX } or nil
+    return renewal.is_sent or self:subscribe(renewal.topics, renewal.qos)
+  end
+  self.is_quiet, renewal.pings_left = true, renewal.pings_left - 1
+  return ping(self)
+end
+
 ---@class connectors.mqtt.incoming The result of parsing the buffered packets.
 ---@field messages connectors.mqtt.message[]
 ---@field acks string[] acknowledgement packets to send immediately
----@field refusal string? why the broker rejected a subscription or disconnected
----@field code string?
 
-local function on_suback(self, packet, incoming)
+local function on_suback(self, packet)
   local id, codes = packets.read_suback(self.buffer, packet.from, packet.to, self.session.version)
   for i, topic in ipairs(self.pending_topics[id] or {}) do
-    if codes[i] and codes[i] >= 0x80 then
-      local message
-      message, incoming.code = packets.describe_reason_code(codes[i])
-      incoming.refusal = ("the broker rejected the subscription to %s: %s"):format(topic, message)
+    if packet.kind == packets.SUBACK and assert(codes[i], "a reason code is missing") < self.qos then
+      self.session.log("warn", ("the MQTT broker granted only QoS %d for %s, so messages may be %s")
+        :format(codes[i], topic, codes[i] == 0 and "lost" or "duplicated"))
+    elseif codes[i] and codes[i] >= 0x80 then
+      local message <const>, code <const> = packets.describe_reason_code(codes[i])
+      local request <const> = packet.kind == packets.SUBACK and "subscription to" or "unsubscription from"
+      self.refusal = { message = ("the broker rejected the %s %s: %s"):format(request, topic, message), code = code }
     end
   end
   self.pending_topics[id] = nil
 end
 
-local function on_disconnect(self, packet, incoming)
-  incoming.refusal, incoming.code = "the broker closed the connection", "ENOTCONN"
+local function on_disconnect(self, packet)
+  self.refusal = { message = "the broker closed the connection", code = "ENOTCONN" }
   if packet.to == packet.from then return end
-  local message
-  message, incoming.code = packets.describe_reason_code(self.buffer:byte(packet.from))
-  incoming.refusal = ("%s: %s"):format(incoming.refusal, message)
+  local message <const>, code <const> = packets.describe_reason_code(self.buffer:byte(packet.from))
+  self.refusal = { message = ("%s: %s"):format(self.refusal.message, message), code = code }
 end
 
--- Collects a message. A redelivered QoS 2 message that is already stored is only acknowledged again.
+-- Collects a message. A redelivered QoS 2 message that is already stored is only acknowledged again. Only the DUP
+-- flag proves a redelivery, because a broker that has lost its latest state assigns packet IDs again.
 local function on_publish(self, packet, incoming)
   local packet_end <const> = math.min(packet.to, #self.buffer + 1)
   local message <const> = packets.read_publish(self.buffer, packet.flags, packet.from, packet_end, self.session.version)
   message.is_whole = packet.is_whole
-  if message.qos == 2 and self.session.received[message.id] then
+  message.is_repeated = message.retained and self.renewal and self.renewal.is_sent or nil
+  if message.qos == 2 and packet.flags & DUP_FLAG ~= 0 and self.session.received[message.id] then
     table.insert(incoming.acks, packets.encode_ack(packets.PUBREC, message.id))
   else
     table.insert(incoming.messages, message)
@@ -200,6 +240,7 @@ end
 local PACKET_HANDLERS <const> = {
   [packets.PUBLISH] = on_publish, [packets.PUBREL] = on_pubrel, [packets.SUBACK] = on_suback,
   [packets.UNSUBACK] = on_suback, [packets.DISCONNECTED] = on_disconnect,
+  [packets.PINGRESP] = function(self) self.pending_pings = math.max(0, self.pending_pings - 1) end,
 }
 
 -- Handles all complete packets in the buffer. Raises an error if they are not valid MQTT.
@@ -209,7 +250,7 @@ local function handle_packets(self, incoming)
   while packet do
     local handler <const> = PACKET_HANDLERS[packet.kind]
     if handler then handler(self, packet, incoming) end
-    offset = next_offset
+    offset, self.is_quiet = next_offset, self.is_quiet and packet.kind == packets.PINGRESP
     packet, next_offset = next_packet(self, offset)
   end
   self.buffer = self.buffer:sub(offset)
@@ -225,18 +266,17 @@ function Client:receive()
     local is_valid, parse_error = pcall(handle_packets, self, received)
     if not is_valid then return nil, "the broker sent an invalid MQTT packet: " .. tostring(parse_error), "EPROTO" end
     if received.acks[1] then self.connection:write(table.concat(received.acks)) end
-    if received.messages[1] or had_pending and not next(self.pending_topics) and not received.refusal then
-      return received.messages
-    end
-    if received.refusal then return nil, received.refusal, received.code end
+    if received.messages[1] or had_pending and self:is_subscribed() then return received.messages end
+    if self.refusal then return nil, self.refusal.message, self.refusal.code end
+    if self.renewal and self.pending_pings == 0 and self:is_subscribed() then continue_renewal(self, self.renewal) end
     local ok, message, code = read_into_buffer(self)
     if not ok then return nil, message, code end
   end
 end
 
---- Returns whether the broker has acknowledged all subscribe and unsubscribe requests.
+--- Returns whether the broker has accepted all subscribe and unsubscribe requests.
 ---@return boolean
-function Client:is_subscribed() return next(self.pending_topics) == nil end
+function Client:is_subscribed() return next(self.pending_topics) == nil and not self.refusal end
 
 --- Acknowledges stored messages. If the connection breaks before the broker receives this, it sends them again.
 ---@param messages connectors.mqtt.message[]

@@ -34,7 +34,8 @@ local function list_difference(list, others)
   return result
 end
 
--- Subscribes and unsubscribes so that the broker's session matches the workflow's definition.
+-- Subscribes and unsubscribes so that the broker's session matches the workflow's definition. The stored topics are
+-- renewed, because the broker may have restored the session from an older snapshot.
 local function update_subscriptions(self, client)
   local wanted_topics <const>, stored = self.options.topics, self.context.place
   if stored and not client.is_session_present then
@@ -45,9 +46,11 @@ local function update_subscriptions(self, client)
   local subscribed_topics <const> = stored and stored.qos == self.options.qos and stored.topics or {}
   local removed_topics <const> = list_difference(stored and stored.topics or {}, wanted_topics)
   local added_topics <const> = list_difference(wanted_topics, subscribed_topics)
+  local kept_topics <const> = list_difference(wanted_topics, added_topics)
   local ok, message, code = true, nil, nil
   if removed_topics[1] then ok, message, code = client:unsubscribe(removed_topics) end
   if ok and added_topics[1] then ok, message, code = client:subscribe(added_topics, self.options.qos) end
+  if ok and kept_topics[1] then ok, message, code = client:renew(kept_topics, self.options.qos) end
   self.topics_changed = removed_topics[1] ~= nil or added_topics[1] ~= nil
   return ok, message, code
 end
@@ -64,9 +67,9 @@ end
 local function store_messages(self, messages)
   local complete_messages <const> = {}
   for _, message in ipairs(messages) do
-    if message.is_whole then
+    if message.is_whole and not message.is_repeated then
       complete_messages[#complete_messages + 1] = message
-    else
+    elseif not message.is_repeated then
       self.context.lost(1)
       self.context.log("warn", ("skipped a message on topic %s because it is too large"):format(message.topic))
     end
@@ -123,7 +126,7 @@ local function listen(options, context)
   local self = {
     options = options, context = context, server = server, acceptor = durable_accept.new(context),
     read = records.new_converter(context.engine),
-    session = { client = settings.client_id(options, context), version = 5, received = {} },
+    session = { client = settings.client_id(options, context), version = 5, received = {}, log = context.log },
   }
   self.task = task.start(reconnect_loop, self)
   return self

@@ -4,7 +4,7 @@
 local M <const> = {}
 
 M.CONNACK, M.PUBLISH, M.PUBACK, M.PUBREC, M.PUBREL, M.PUBCOMP = 2, 3, 4, 5, 6, 7
-M.SUBACK, M.UNSUBACK, M.DISCONNECTED = 9, 11, 14
+M.SUBACK, M.UNSUBACK, M.PINGRESP, M.DISCONNECTED = 9, 11, 13, 14
 M.PING, M.DISCONNECT = "\xC0\x00", "\xE0\x00"
 
 ---@class connectors.mqtt.message

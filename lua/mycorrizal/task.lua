@@ -27,6 +27,7 @@ local text <const> = require "mycorrizal.text"
 ---@field private on_cancel fun()?
 ---@field private cancelled string? The reason.
 ---@field private is_cancelled_by_parent boolean?
+---@field private is_joined_by_parent boolean?
 ---@field private has_lost_child boolean? Its cancellation has ended a child that it did not wait for.
 ---@field private joined boolean? Its error is not reported, because other code handles it.
 ---@field private aborted string? The message of the abort that ended it, or a task that it waited for.
@@ -112,11 +113,9 @@ end
 local function report_unfinished(task)
   local parent = task.parent
   if task.joined then return end
-  local has_joiner <const> = (task.joiners or 0) > 0
   if task.status == "cancelled" then
-    -- A parent that joins the child in shield() learns of the cancellation. Any other joiner may be unrelated to it.
-    if task.is_cancelled_by_parent and not (has_joiner and parent.shields > 0) then parent.has_lost_child = true end
-  elseif has_joiner then
+    if task.is_cancelled_by_parent and not task.is_joined_by_parent then parent.has_lost_child = true end
+  elseif (task.joiners or 0) > 0 then
     return
   elseif parent then
     parent.failure = parent.failure or task
@@ -350,7 +349,7 @@ end
 ---@return any ... the results of the task's function
 function Task:join()
   if self.status == "running" then
-    waiting_task()
+    if waiting_task() == self.parent then self.is_joined_by_parent = true end
     self.joiners = (self.joiners or 0) + 1
     local join <close> = setmetatable({ task = self }, Join)
     scheduler.await(start_join, join)

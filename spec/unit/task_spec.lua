@@ -149,11 +149,21 @@ describe("a deadline", function()
   end)
 
   it("expires if it cancels a child for which only an unrelated task waits", function()
-    assert.same({ nil, "timed out", "ETIMEDOUT" }, { task.deadline("20ms", function()
-      local child <const> = task.spawn(task.sleep, "1h")
-      task.start(child.join, child)
-      return true
-    end) })
+    for _, shielded_wait in ipairs { "1ms", "60ms" } do
+      assert.same({ nil, "timed out", "ETIMEDOUT" }, { task.deadline("20ms", function()
+        local child <const> = task.spawn(task.sleep, "1h")
+        task.start(child.join, child)
+        task.shield(task.sleep, shielded_wait)
+        return true
+      end) })
+    end
+  end)
+
+  it("returns the result of a function that catches its cancellation while it joins a child", function()
+    assert.equal("partial", task.deadline("200ms", function()
+      pcall(task.deadline, "1h", task.sleep, "1h")
+      return "partial"
+    end))
   end)
 
   it("returns the function's results if it expires when no work is left to cancel", function()

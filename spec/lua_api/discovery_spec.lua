@@ -219,12 +219,13 @@ describe("discovery", function()
       assert.equal(1, agent:count())
     end)
 
-    it("replaces a registration that has the node's ID, but an earlier address or tag", function()
+    it("replaces a registration that has the node's ID, but an earlier address, tag or TTL", function()
       agent = consul.start()
       local place = { consul = { ("http://%s/shop"):format(agent.address), tag = "eu" }, every = "200ms" }
       local id = "mycorrizal-" .. start("n1", { expect = 1, join = place }).id
       local current = helper.wait_until("the registration", 20, function() return agent.services[id] end)
-      for field, earlier in pairs { Address = "127.0.0.8", Port = 1, Tags = { "us" } } do
+      local outdated = { Address = "127.0.0.8", Port = 1, Tags = { "us" }, Meta = { mycorrizal_ttl = "1s" } }
+      for field, earlier in pairs(outdated) do
         local expected = current[field]
         agent.services[id][field] = earlier
         helper.wait_until("a new registration", 20, function() return agent.services[id][field] ~= earlier end)

@@ -35,14 +35,17 @@ local function own_address(world, options)
   return host, math.tointeger(tonumber(port))
 end
 
--- The check's TTL covers three runs. The agent deregisters a node that is unreachable for much longer.
+-- The check's TTL covers three runs.
+local function ttl_seconds(world) return math.ceil(math.max(10, world.every_ms * 3 / 1000)) end
+
+-- The agent deregisters a node that is unreachable for much longer than the TTL.
 local function register(world, options, base, service, fields)
   local host, port = own_address(world, options)
-  local seconds = math.ceil(math.max(10, world.every_ms * 3 / 1000))
+  local seconds = ttl_seconds(world)
   return put(world.kit, options, base .. "/v1/agent/service/register", world.kit.json.encode({
     ID = service_id(world), Name = service, Address = host, Port = port,
     Tags = options.tag ~= "" and { options.tag } or {},
-    Meta = { mycorrizal_cluster = world.own.cluster, mycorrizal_id = world.own.id },
+    Meta = { mycorrizal_cluster = world.own.cluster, mycorrizal_id = world.own.id, mycorrizal_ttl = seconds .. "s" },
     Check = {
       TTL = seconds .. "s", Status = "passing", DeregisterCriticalServiceAfter = math.max(60, seconds * 10) .. "s",
     },
@@ -79,13 +82,15 @@ local function read(item, world)
   return { host = host, port = port, id = meta.mycorrizal_id }
 end
 
--- The service ID outlives a crash, so the check of an earlier address or tag may be the one that was renewed.
+-- The service ID outlives a crash, so the check of an earlier address, tag or TTL may be the one that was renewed.
 local function is_registered(items, world, options)
   local host, port = own_address(world, options)
   for _, item in ipairs(items) do
     local service = type(item) == "table" and item.Service
-    if type(service) == "table" and service.ID == service_id(world) and service.Address == host
-      and service.Port == port then return true end
+    if type(service) == "table" and service.ID == service_id(world) and service.Address == host and service.Port == port
+      and type(service.Meta) == "table" and service.Meta.mycorrizal_ttl == ttl_seconds(world) .. "s" then
+      return true
+    end
   end
   return false
 end
@@ -157,7 +162,7 @@ return {
             status = 200,
             body = '[{"Node":{"Address":"10.0.0.2"},"Service":{"Address":"","Port":7946,'
               .. '"Meta":{"mycorrizal_id":"0b"}}},'
-              .. '{"Service":{"ID":"mycorrizal-0a","Address":"10.0.0.1","Port":7946}},'
+              .. '{"Service":{"ID":"mycorrizal-0a","Address":"10.0.0.1","Port":7946,"Meta":{"mycorrizal_ttl":"90s"}}},'
               .. '{"Service":{"Address":"10.0.0.9","Port":7946,"Meta":{"mycorrizal_cluster":"other"}}}]',
           },
         },

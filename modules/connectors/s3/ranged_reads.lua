@@ -93,12 +93,16 @@ local function overwritten(object) return nil, object.key .. " was overwritten",
 
 -- Returns true if the store still lists this version of the object.
 local function confirm_listed(self, object)
-  local objects <const>, message, code = self.client:list_objects(object.key)
-  if not objects then return nil, message, code end
-  for _, listed in ipairs(objects) do
-    if listed.key == object.key and listed.etag == object.etag then return true end
-    if listed.key == object.key then return overwritten(object) end
-  end
+  local token
+  repeat
+    local objects <const>, next_token <const>, code <const> = self.client:list_objects(object.key, token)
+    if not objects then return nil, next_token, code end
+    for _, listed in ipairs(objects) do
+      if listed.key == object.key and listed.etag == object.etag then return true end
+      if listed.key == object.key then return overwritten(object) end
+    end
+    token = next_token
+  until not token
   return nil, object.key .. " was deleted", "ECONFLICT"
 end
 

@@ -283,9 +283,7 @@ static int take_over_chain(struct backup_store *store, struct myco_chain *chain,
 {
     struct store_response response = {.err = err, .manifest = newest};
     myco_chain_take_over(chain, incarnation << 48 | 1, on_chain_result, &response);
-    if (wait_for_response(store, &response) == 0) return 0;
-    return myco_err_wrap(err, myco_err_code(err),
-        "cannot take ownership of the backup from the cluster that wrote it");
+    return wait_for_response(store, &response) ? myco_err_code(err) : 0;
 }
 
 /* Salvage mode, which skips unreadable objects, is enabled only after a failure. Otherwise, a
@@ -307,9 +305,13 @@ int backup_take_over(struct backup_store *store, struct myco_chain *chain, uint6
     if (rc == 0) rc = claim_incarnation(store, chain, owner_cluster_id, above, incarnation, err);
     if (rc) return rc;
     rc = take_over_chain(store, chain, *incarnation, newest, err);
-    if (!in_place || !myco_chain_is_unreadable(rc, err->message)) return rc;
-    myco_chain_skip_unreadable_manifests(chain);
-    return take_over_chain(store, chain, *incarnation, newest, err);
+    if (in_place && myco_chain_is_unreadable(rc, err->message)) {
+        myco_chain_skip_unreadable_manifests(chain);
+        rc = take_over_chain(store, chain, *incarnation, newest, err);
+    }
+    if (rc == 0) return 0;
+    return myco_err_wrap(
+        err, rc, "cannot take ownership of the backup from the cluster that wrote it");
 }
 
 int backup_write_manifest(struct backup_store *store, struct myco_chain *chain,

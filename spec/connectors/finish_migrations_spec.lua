@@ -209,7 +209,7 @@ describe("replication that continues after `workflow finish` has added indexes a
     end
   end)
 
-  it("makes `workflow verify` recommend --from start after the replication slot is lost", function()
+  it("loses its replication slot, so `workflow verify` recommends --from start instead of a resync", function()
     local sync <close>, from = new_sync "postgres"
     from:ask "insert into t default values"
     assert.matches("workflow resync", (sync:run(1, "verify")))

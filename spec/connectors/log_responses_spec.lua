@@ -179,6 +179,7 @@ describe("the log destination", function()
     local _, failures <const> = open "elasticsearch" (records(2))
     assert.same({ 1, 2 }, { #failures, failures[1].row })
     assert.matches("failure store", failures[1].reason)
+    assert.matches("items.*.failure_store", requests[1].query.filter_path, 1, true)
   end)
 
   it("elasticsearch does not let a retry overwrite a newer version of a document", function()

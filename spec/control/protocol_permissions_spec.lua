@@ -141,7 +141,7 @@ describe("the Redis, NATS and HTTP servers", function()
       assert.not_matches("only stored", talk:read "published")
     end)
 
-    it("for Redis CONFIG SET", function()
+    it("so that a Redis user who may only read cannot run CONFIG SET", function()
       for permission, reply in pairs { ["mycel:read:*"] = "^%-NOPERM", ["mycel:*:*"] = "^%+OK" } do
         site:allow("guest", permission)
         local client <close> = redis_client(guest.credential)

@@ -94,7 +94,7 @@ describe("a module", function()
       ["os.exit(1)"] = "a module must not exit the process",
       ["debug.sethook()"] = "attempt to",
     } do
-      it("is rejected with the reason if its source code is: " .. source, function()
+      it("fails to load, with an error that names the cause, if its file contains only: " .. source, function()
         local kind, message = module.load(write("broken", source))
         assert.is_nil(kind)
         assert.is_truthy(message:find(expected, 1, true), message)

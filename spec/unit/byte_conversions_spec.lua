@@ -37,7 +37,7 @@ describe("the byte conversion functions", function()
     assert.equal("\0\0\2\6\4", core.xor("\1\2\3\4\5", "\1\2"))
   end)
 
-  it("escape bytes and C1 control characters", function()
+  it("replace chosen single bytes and two-byte UTF-8 control characters with escape sequences", function()
     local escape <const> = core.escaper(function(char) return ({ a = "<a>", ["\xc2\x85"] = "<85>" })[char] end)
     assert.equal("b<a><85>\xc2\x86\xc2", escape "ba\xc2\x85\xc2\x86\xc2")
     assert.error_matches(function() core.escaper(function() return "12345678" end) end, "too long")

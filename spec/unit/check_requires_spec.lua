@@ -34,7 +34,7 @@ describe("the layering check of Lua modules", function()
     ['require "control.routes"'] = "the core must not require",
     ['require "mycorrizal.workflow.fit"'] = "is not the current name",
   } do
-    it("rejects in the core: " .. source, function()
+    it("rejects a file of the core that contains this line: " .. source, function()
       local result <const> = check("pulse/x.lua", source)
       assert.equal(1, result.status)
       assert.matches(reason, result.out, 1, true)

@@ -25,7 +25,7 @@ static void fill_window(unsigned host)
     }
 }
 
-/* Fills the window of a follower, and keeps it full until unblock_window(). */
+/* Fills a follower's window of pending Raft commands, and keeps it full until unblock_window(). */
 static void block_window(unsigned host)
 {
     muted_host = host;

@@ -197,7 +197,8 @@ static unsigned measure_failover_ms(unsigned victim)
     return STEP_MS + elapsed_ms;
 }
 
-/* Each node holds a lock, which it cannot hand over, so the lease must cover all nodes' pauses. */
+/* Each node holds a lock, which it would lose if its lease expired during a pause. So the cluster's
+ * lease must be longer than the pauses of every node. */
 static void test_failover_after(void (*disturb)(unsigned host), const char *situation)
 {
     static const char *const locks[CORE_TRIO] = {"a", "b", "c"};

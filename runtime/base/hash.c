@@ -23,7 +23,7 @@ uint64_t myco_hash_str(const char *text)
 }
 
 /* Uses the finaliser of Austin Appleby's public-domain MurmurHash3, so that every bit of `a` and
- * `b` affects every bit of the result. */
+ * `b` affects every bit of the result. Stored data depends on it, so it must never change. */
 uint64_t myco_hash_mix(uint64_t a, uint64_t b)
 {
     uint64_t mixed = a + (b ^ UINT64_C(0x9e3779b97f4a7c15)) * UINT64_C(0xd6e8feb86659fd93);

@@ -147,6 +147,9 @@ describe("a replica of a SQLite table", function()
     ["a rebuild changes and omits rows, and a VACUUM follows"] = {
       "", rebuild("", "id, upper(a), b from t where id > 1") .. "vacuum",
     },
+    ["a rebuild restores a row whose delete has not been delivered"] = {
+      "", "delete from t where id = 2;" .. rebuild("", "* from t union all select 2, 'again', 2"),
+    },
     ["REPLACE deletes a row through a new unique index"] = {
       "", "create unique index i on t (a); replace into t values (4, 'y', 4)",
     },
@@ -332,6 +335,15 @@ describe("a replica of a SQLite table", function()
     local log <const> = sync("alter table t add c default 1; insert into t (id) values (4)", "copy = false")
     assert.matches("t: its columns have changed", log)
     assert.equal("4", ask("select id from t", "copy.db"))
+  end)
+
+  it("can start again if an older release has left a table of digests with another key", function()
+    sync(TABLE:format "" .. ROWS)
+    ask 'alter table "mycorrizal_changes_flow.t.digests" rename k1 to other'
+    local ran <const> = command("run", "--once", "--from", "start", "--yes")
+    assert.equal(0, ran.status, ran.err)
+    sync "update t set b = 9"
+    assert_equal "the new start"
   end)
 
   it("makes the workflow fail if the table of digests is dropped", function()

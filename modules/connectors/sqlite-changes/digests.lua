@@ -6,6 +6,7 @@
 -- Only the source writes it, before it delivers a page of changes. A row that differs from its digest, and has no
 -- pending change, was therefore changed without a trigger. A null digest means that the delivered values are unknown.
 
+local loop <const> = require "mycorrizal.io.loop"
 local sqlite_session <const> = require "connectors.sqlite.session"
 local task <const> = require "mycorrizal.task"
 local triggers <const> = require "connectors.sqlite-changes.triggers"
@@ -14,7 +15,9 @@ local M <const> = {}
 
 local join_keys <const>, quote_name <const> = triggers.join_key_columns, sqlite_session.quote_name
 
-local CHUNK_ROWS_MAX <const>, WRITE_PAUSE <const> = 50000, "100ms" -- The application writes in the pauses.
+-- Reading a chunk can block the application's writes, so a chunk grows only while that is fast.
+local CHUNK_ROWS_MIN <const>, CHUNK_ROWS_MAX <const>, FAST_CHUNK_MS <const> = 500, 50000, 50
+local WRITE_PAUSE <const> = "100ms" -- The application writes in the pauses.
 local COLUMNS_PER_CALL <const> = 50 -- SQLite limits a function to 127 arguments.
 
 -- Returns the digest of the row `r`. The function is defined in sqlite/database.c.
@@ -59,21 +62,25 @@ end
 -- Reads `from`, as `r`, into temp.mycorrizal_chunk, in short transactions. Each row of a chunk has a key and the result
 -- of the expression `value`. The statements `write` run for each chunk in which such a result is not null.
 local function scan_table(session, from, keys, collations, value, write)
-  local order <const>, last_key <const>, start = {}, {}, "true"
+  local order <const>, last_key <const>, start, limit = {}, {}, "true", CHUNK_ROWS_MIN
   for i, key in ipairs(keys) do
     local collation <const> = " collate " .. quote_name(collations[i] or "binary")
     order[i] = "r." .. quote_name(key) .. collation
-    last_key[i] = ("(select k%d from temp.mycorrizal_last)%s"):format(i, collation)
+    -- Without the unary +, SQLite seeks only on the first column of the key.
+    last_key[i] = ("+(select k%d from temp.mycorrizal_last)%s"):format(i, collation)
   end
   while true do
+    local started_ms <const> = loop.now_ms()
     local rows, message, code = session:query(([[drop table if exists temp.mycorrizal_chunk;
       create temp table mycorrizal_chunk as select %s, %s as value from %s as r where %s and %s order by %s limit %d;
       drop table if exists temp.mycorrizal_last;
       create temp table mycorrizal_last as select * from temp.mycorrizal_chunk order by rowid desc limit 1;
       select count(value), count(*) from temp.mycorrizal_chunk]]):format(join_keys(keys, "+r.N as K"), value, from,
-      start, join_keys(keys, "r.N is not null", " and "), table.concat(order, ", "), CHUNK_ROWS_MAX))
+      start, join_keys(keys, "r.N is not null", " and "), table.concat(order, ", "), limit))
     if not rows then return nil, message, code end
-    local must_write <const>, is_last <const> = rows[1][1] > 0, rows[1][2] < CHUNK_ROWS_MAX
+    local must_write <const>, is_last <const> = rows[1][1] > 0, rows[1][2] < limit
+    local is_fast <const> = loop.now_ms() - started_ms < FAST_CHUNK_MS
+    limit = is_fast and math.min(2 * limit, CHUNK_ROWS_MAX) or math.max(limit * 3 // 4, CHUNK_ROWS_MIN)
     if must_write then rows, message, code = transact(session, write) end
     if not rows or is_last then return rows, message, code end
     if must_write then task.sleep(WRITE_PAUSE) end

@@ -108,7 +108,9 @@ function M.read_changes(handle, part, must_deliver)
     or captured.has_other_unique and position.number < (part.end_number or math.huge)
   local last_number <const>, keys = stop_position and stop_position.number or not needs_all and part.end_number, {}
   for i, key in ipairs(captured.keys) do keys[i] = ("c.k%d as %s"):format(i, sqlite_session.quote_name(key)) end
-  local count, key, has_more = handle.session:page(([[select iif(r.%s is null, 'delete', c.op) as _op, %s as _table, %s,
+  -- A migration can restore a deleted row without a trigger.
+  local count, key, has_more = handle.session:page(([[select
+    iif(r.%s is null, 'delete', iif(c.op = 'delete', 'insert', c.op)) as _op, %s as _table, %s,
     r.*, c.number, (select max(number) from %s) from %s as c left join %s as r on %s
     where c.number > %d %s order by c.number]]):format(
       sqlite_session.quote_name(captured.keys[1]), sqlite_session.quote_text(captured.name), table.concat(keys, ", "),

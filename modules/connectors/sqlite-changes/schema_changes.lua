@@ -93,6 +93,8 @@ function M.compare_rows(handle, part)
   elseif has_new_values then
     handle.context.log("info", name .. ": all rows are delivered again, because its columns have changed")
     rows = "all"
+  elseif not compared_version and not part.is_new then
+    handle.context.log("info", name .. ": storing a hash of each row in the database; changes are delivered afterwards")
   end
   current.schema_version = handle.schema_version
   local ok, message, code = digests.record_differences(handle.session, part, rows, not compared_version)

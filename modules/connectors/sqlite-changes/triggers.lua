@@ -35,7 +35,7 @@ local COLUMNS_SQL <const> = [[select c.name, c.type, c.dflt_value, c."notnull", 
 ---@field name string
 ---@field change_table string The quoted name of its change table.
 ---@field digest_table string The quoted name of its table of digests.
----@field has_digests boolean? That table exists.
+---@field has_digests boolean? That table exists, with the current key.
 ---@field schema_row integer? Its rowid in sqlite_schema, which a rebuild changes.
 ---@field keys string[]
 ---@field key_collations string[] The collations of the primary key's index.
@@ -100,6 +100,11 @@ end
 local function trigger_name(slot_name, name, op) return ("%s%s.%s"):format(M.name_prefix(slot_name), name, op) end
 
 local function digest_name(slot, name) return ("%s%s.digests"):format(M.name_prefix(slot), name) end
+
+local function digest_table_sql(captured)
+  local keys <const> = join_key_columns(captured.keys, "K")
+  return ("CREATE TABLE %s (%s, digest, primary key (%s)) without rowid"):format(captured.digest_table, keys, keys)
+end
 
 local function trigger_sql(slot, captured, op)
   return ("CREATE TRIGGER %s after %s on %s begin %s; end"):format(
@@ -203,7 +208,7 @@ function M.inspect_table(session, slot, name)
   if ok then ok, message, code = session:query "release inspection" end
   if not ok then return nil, message, code end
   local installed <const> = captured.installed
-  captured.has_digests = installed[digest_name(slot, name)] ~= nil
+  captured.has_digests = installed[digest_name(slot, name)] == digest_table_sql(captured)
   for _, op in ipairs(CONFLICT_OPERATIONS) do
     for _, index in ipairs(captured.indexes) do
       captured.has_uncovered_index = captured.has_uncovered_index
@@ -263,9 +268,9 @@ end
 ---@param captured connectors.sqlite.captured_table
 ---@return string[]
 function M.trigger_updates(slot, captured)
-  local sql <const>, keys <const> = {}, join_key_columns(captured.keys, "K")
-  if not captured.has_digests then
-    sql[1] = ("create table %s (%s, digest, primary key (%s)) without rowid"):format(captured.digest_table, keys, keys)
+  local sql <const> = {}
+  if not captured.has_digests then -- Release 0.4.0 leaves the table behind, even if the key changes.
+    sql[1], sql[2] = "drop table if exists " .. captured.digest_table, digest_table_sql(captured)
   end
   local function replace(name, wanted)
     if wanted == captured.installed[name] then return end

@@ -92,7 +92,8 @@ function Catalog:cluster_info(source)
     for _, name in ipairs(names) do
       local is_online <const> = member_states[name] == "alive" or member_states[name] == "suspect"
       if name ~= shard.primary then
-        table.insert(replicas, { name = name, current = is_online and names == shard.in_sync, offline = not is_online })
+        local is_current <const> = is_online and names == shard.in_sync
+        table.insert(replicas, { name = name, current = is_current, offline = not is_online, active = 0 })
       end
     end
   end

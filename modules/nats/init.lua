@@ -58,7 +58,7 @@ local function server_info(self, endpoint)
   local node <const>, is_secured <const> = self.node, self.node.access:is_secured()
   local has_tls <const> = self.options.certificate ~= ""
   return {
-    server_id = tostring(node.id), server_name = node.name, version = version.SERVER, proto = 1,
+    server_id = tostring(node.id), server_name = node.name, version = version.SERVER, proto = 1, go = "none",
     host = endpoint.host, port = endpoint.port, headers = true, max_payload = self.limits.payload, jetstream = true,
     api_lvl = version.API_LEVEL, auth_required = is_secured, ldm = self.is_lame_duck,
     tls_required = has_tls, tls_verify = self.options.clients ~= "", connect_urls = endpoint.others,

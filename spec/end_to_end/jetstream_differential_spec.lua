@@ -170,7 +170,10 @@ describe("JetStream, compared with nats-server,", function()
       helper.wait_until(("the replicas %s in %s"):format(expected, request), 90, function()
         local reported <const> = clients[1]:api(request).cluster or {}
         local names <const> = { reported.leader }
-        for _, peer in ipairs(reported.replicas or {}) do names[#names + 1] = peer.current and peer.name or nil end
+        for _, peer in ipairs(reported.replicas or {}) do
+          assert.is_number(peer.active) -- The official Python client requires it.
+          names[#names + 1] = peer.current and peer.name or nil
+        end
         table.sort(names)
         return reported.leader and table.concat(names, " ") == expected
       end)

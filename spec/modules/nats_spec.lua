@@ -25,6 +25,9 @@ describe("the nats module", function()
   it("supports INFO, SUB, PUB, HPUB, UNSUB, queue groups and no-responders replies", function()
     local one <close> = talk(address, '{"verbose":true,"headers":true,"no_responders":true}')
     assert.matches('^INFO {.*"max_payload":1048576.*"client_id":%d+,"client_ip":"127.0.0.1"}\r\n$', one.info)
+    for field in ("server_id server_name version proto go host port headers"):gmatch "%S+" do -- Clients require these.
+      assert.matches(('"%s":'):format(field), one.info, 1, true)
+    end
     assert.equal("+OK\r\nPONG\r\n", one:ask "")
     assert.equal("+OK\r\n+OK\r\n+OK\r\nPONG\r\n", one:ask "SUB a.* 1\r\nsub  _INBOX.q.>\t2\r\nSUB b workers 3\r\n")
     local two <close> = talk(address, '{"verbose":false}')

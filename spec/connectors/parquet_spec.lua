@@ -53,6 +53,11 @@ describe("the file connector with the Parquet format", function()
       assert.equal(wanted:gsub("CODE", "CODE_2"), (once.succeed(folder, '{ "file", path = "out" }, { "stdout" }')))
     end)
 
+    it("reads the INT96 timestamps that Spark writes", function()
+      python 'write(pa.table({"at": pa.array([1001], pa.timestamp("ms"))}), "in.parquet", flavor="spark")'
+      assert.equal('{"at":"1970-01-01T00:00:01.001"}\n', (once.succeed(folder, TO_STDOUT)))
+    end)
+
     it("reads every codec and many row groups, even if the file name has special characters", function()
       python [[
         for i, codec in enumerate(["none", "snappy", "gzip", "zstd", "brotli", "lz4"]):

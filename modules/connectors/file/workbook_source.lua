@@ -12,8 +12,9 @@ local function reader_settings(options, context)
     sheet = options.sheet, header = options.header, columns = options.columns, types = options.types,
     decimal = options.decimal, declared = options.declared,
     log = function(level, message, template)
-      if last_messages[template] ~= message then context.log(level, message) end
-      last_messages[template] = message
+      local kind <const> = template or level
+      if last_messages[kind] ~= message then context.log(level, message) end
+      last_messages[kind] = message
     end,
   }
 end

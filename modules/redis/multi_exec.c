@@ -6,6 +6,7 @@
  * others. Their replies are then inserted into the primary's reply. */
 #include <string.h>
 
+#include "base/hash.h"
 #include "redis/engine/subcommands.h"
 #include "redis/server.h"
 
@@ -13,6 +14,7 @@ void redis_multi_clear(struct redis_multi *multi)
 {
     myco_buf_free(&multi->commands);
     myco_buf_free(&multi->watched_keys);
+    myco_map_free(&multi->watched_offsets);
     myco_buf_free(&multi->local_commands);
     myco_buf_free(&multi->primary_replies);
     *multi = (struct redis_multi){0};
@@ -154,6 +156,24 @@ static void handle_exec(struct redis_connection *connection)
     redis_multi_discard(connection);
 }
 
+/* Adds a watched key. If it is already watched, its first version counts. */
+static void watch_key(struct redis_multi *multi, struct myco_slice key, struct myco_slice version)
+{
+    struct myco_buf *keys = &multi->watched_keys;
+    uint64_t hash = myco_hash(key.data, key.size);
+    uint64_t earlier = myco_map_get_u64(&multi->watched_offsets, hash);
+    size_t start = keys->size;
+    myco_resp_bytes(keys, key);
+    if (earlier && !keys->failed &&
+        !memcmp(&keys->data[earlier - 1], &keys->data[start], keys->size - start)) {
+        keys->size = start;
+        return;
+    }
+    myco_map_put_u64(&multi->watched_offsets, hash, start + 1);
+    myco_resp_bytes(keys, version);
+    multi->watched_count++;
+}
+
 static void on_versions(const struct myco_result *result, void *data)
 {
     struct redis_connection *connection = data;
@@ -170,13 +190,10 @@ static void on_versions(const struct myco_result *result, void *data)
         const char *digits = (const char *)in.at + 1;
         ok = redis_read_header(&in, ':', &version);
         const struct myco_resp_argument *key = &reader.arguments[i];
-        myco_resp_bytes(
-            &multi->watched_keys, myco_bytes(multi->commands.data + key->offset, key->size));
-        myco_resp_bytes(
-            &multi->watched_keys, myco_bytes(digits, (size_t)((const char *)in.at - digits) - 2));
+        watch_key(multi, myco_bytes(multi->commands.data + key->offset, key->size),
+            myco_bytes(digits, (size_t)((const char *)in.at - digits) - 2));
         if (ok && version && !multi->watched_septum)
             multi->watched_septum = connection->request_septum;
-        multi->watched_count++;
     }
     myco_resp_reader_free(&reader);
     myco_buf_free(&multi->commands);

@@ -14,6 +14,7 @@
 #include <uv.h>
 
 #include "base/list.h"
+#include "base/map.h"
 #include "bridge/module_calls.h"
 #include "listener/input_deadline.h"
 #include "listener/tls.h"
@@ -177,7 +178,8 @@ struct redis_multi {
     struct myco_buf commands;
     uint32_t command_count;
     unsigned watched_db;
-    struct myco_buf watched_keys; /* keys and versions, encoded as RESP arguments */
+    struct myco_buf watched_keys;    /* keys and versions, encoded as RESP arguments */
+    struct myco_map watched_offsets; /* by hash of the key: 1 + its offset in `watched_keys` */
     uint32_t watched_count;
     struct myco_septum *watched_septum; /* the watched keys' septum; NULL if it did not exist */
     bool spans_databases; /* A command that uses several databases or shards was queued. */

@@ -140,6 +140,16 @@ sys.stdout.buffer.write(client.makefile("rb").read())]]
     assert.equal("*[:2]", client:ask "exec")
   end)
 
+  it("stores a key that is watched repeatedly only once, with its first version", function()
+    local client <close> = resp.connect(address)
+    client:ask("watch", "again", "other", "again")
+    client:ask("set", "again", 1)
+    client:ask("watch", "again")
+    assert.matches(" watch=2 ", client:ask("client", "info"))
+    client:ask "multi"
+    assert.equal("*-1", client:ask "exec")
+  end)
+
   it("returns every key with SCAN and KEYS, every field with HSCAN, and deletes all keys with FLUSHDB", function()
     local client <close> = resp.connect(address)
     client:ask("select", 5)

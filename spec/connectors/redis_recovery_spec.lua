@@ -30,6 +30,7 @@ describe("the redis connector", function()
     return side.open(options, {
       engine = record.engine(), positions = { [part] = position }, stops = { [part] = stops }, name = "w",
       batch_size = 1024, once = true, log = function(_, text) warnings[#warnings + 1] = text end,
+      reopen = function() end,
     })
   end
 
@@ -47,6 +48,51 @@ describe("the redis connector", function()
   local function deny(...) assert.equal("OK", server:ask("acl", "setuser", "default", "+@all", ...)) end
 
   describe("as a list source", function()
+    for _, denied in ipairs { "echo", "llen" } do
+      it(("delivers the element that ends a wait during which data was lost (without %s)"):format(denied), function()
+        deny("-" .. denied)
+        local flow <close> = listening.other(folder, { helper.build .. "/bin/mycorrizal", "workflow", "run",
+          helper.write(folder .. "/w.lua",
+            ('return { { "redis", url = %q, list = "jobs" }, { "file", path = "out.jsonl" } }'):format(server.url)) })
+        server:ask("rpush", "jobs", "a")
+        flow:wait_count(1)
+        helper.wait_until("a blocked read", 60, function() return server:ask("info"):find "blocked_clients:1" end)
+        server:tell "flushall\nrpush jobs b\nrpush jobs c\n"
+        assert.same({ value = "b" }, flow:wait(2)[2])
+        assert.same({ value = "c" }, flow:wait(3)[3])
+      end)
+    end
+
+    it("delivers all elements of a page if the processing list is deleted just before they are moved", function()
+      server:ask("rpush", "jobs", "a")
+      local source <const> = assert(open_source { list = "jobs" })
+      local _, position <const> = read(source)
+      server:ask("rpush", "jobs", "b", "c")
+      local client <const> = source.server:ensure_connected()
+      client.call = function(self, command, ...)
+        if command == "EVAL" then server:ask("del", "jobs:taken:w") end
+        return getmetatable(self).call(self, command, ...)
+      end
+      assert.is_nil(read(source))
+      side.close(source)
+      local reopened <const> = assert(open_source({ list = "jobs" }, position))
+      assert.same({ "b", "c" }, (read(reopened)))
+      side.close(reopened)
+    end)
+
+    it("downloads each element once, and runs WATCH only for a trim", function()
+      local source <const> = assert(open_source { list = "jobs" })
+      for i = 1, 10 do
+        server:ask("rpush", "jobs", ("x"):rep(20000))
+        local _, position <const> = read(source)
+        if i == 5 then side.settled(source, "jobs", position) end
+      end
+      side.close(source)
+      local info <const> = server:ask("info", "all")
+      assert.is_true(tonumber(info:match "total_net_output_bytes:(%d+)") < 11 * 20000)
+      assert.equal("1", info:match "cmdstat_watch:calls=(%d+)")
+    end)
+
     for _, has_snapshot in ipairs { true, false } do
       local data <const> = has_snapshot and "older data" or "no data"
 
@@ -138,6 +184,39 @@ describe("the redis connector", function()
       end)
     end
 
+    it("fails with the remedy if INFO is denied and one scan loses its connection again and again", function()
+      server:ask("eval", "for i = 1, 500 do redis.call('set', i, 'v') end", 0)
+      deny "-info"
+      local source <const> = assert(open_source { keys = "*" })
+      for _ = 1, 4 do
+        assert(read(source))
+        server:ask("client", "kill", "type", "normal")
+        assert.is_nil(read(source))
+      end
+      local _, message <const>, code <const> = side.read(source)
+      side.close(source)
+      assert.equal("EINVAL", code)
+      assert.matches("INFO", message)
+    end)
+
+    for _, denied in ipairs { "echo", "info" } do
+      it(("continues a scan after the server was busy (without %s)"):format(denied), function()
+        server:ask("eval", "for i = 1, 500 do redis.call('set', i, 'v') end", 0)
+        server:ask("config", "set", "lua-time-limit", 1)
+        deny("-" .. denied)
+        local source <const> = assert(open_source { keys = "*" })
+        local count = #read(source)
+        local script <const> = helper.spawn(server:client("eval", "while true do end", 0))
+        helper.wait_until("a busy server", 20, function() return server:ask("ping"):find "BUSY" end)
+        for _ = 1, 2 do assert.is_nil(read(source)) end
+        server:ask("script", "kill")
+        script:wait_end()
+        for values in read, source do count = count + #values end
+        side.close(source)
+        assert.same({ 500, {} }, { count, warnings })
+      end)
+    end
+
     it("reads a key in each run, even if the last pages have no matching key", function()
       server:ask("eval", "for i = 1, 20000 do redis.call('set', i, 'v') end", 0)
       local key <const> = server:ask("scan", 0):match "\n(%d+)"
@@ -156,6 +235,19 @@ describe("the redis connector", function()
       end
     end)
   end)
+
+  for _, command in ipairs { "WATCH", "UNWATCH", "LLEN", "INFO", "EVAL" } do
+    it(("reads and writes on a server that does not know %s"):format(command), function()
+      server:stop()
+      server = redis.start("--save", "", "--rename-command", command, "")
+      server:tell "rpush jobs a b\nset k c\n"
+      for _, source in ipairs { 'list = "jobs"', 'keys = "k"' } do
+        local ran <const> = run(('{ "redis", url = URL, %s }, { "redis", url = URL, stream = "s" }'):format(source))
+        assert.equal(0, ran.status, ran.err)
+      end
+      assert.same({ "3", "" }, { server:ask("xlen", "s"), server:ask("lrange", "jobs:taken:w", 0, -1) })
+    end)
+  end
 
   it("stops reading a stream whose lost entries were replaced by others with the same IDs", function()
     local steps <const> = '{ "redis", url = URL, stream = "s" }, { "stdout" }'

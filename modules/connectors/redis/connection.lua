@@ -57,6 +57,11 @@ function ServerConnection:close()
   self.client = nil
 end
 
+--- Returns whether an error code can mean that a command is denied, renamed or unknown.
+---@param code string?
+---@return boolean
+function M.is_unavailable(code) return code == "EDENIED" or code == "EINVAL" end
+
 --- Passes on the results of a pipeline, but fails if one of its replies is an error.
 ---@param replies any[]?
 ---@param ... string? the message and the code

@@ -107,7 +107,7 @@ local function watch_position(self, client, batch_position)
     { "WATCH", self.positions_key }, { "HMGET", self.positions_key, EPOCH_HASH_FIELD, batch_position.part },
     key and { "TYPE", key },
   }
-  if replies and select(2, redis.reply_error(replies[1])) == "EDENIED" then
+  if replies and connection.is_unavailable(select(2, redis.reply_error(replies[1]))) then
     if not self.is_watch_denied then self.context.log("warn", WATCH_WARNING) end
     replies[1], self.is_watch_denied = "OK", true
   end

@@ -21,6 +21,8 @@ local RECORD_SIZE_ESTIMATE <const>, PAGE_SIZE_MAX <const> = 128, 1000
 local LIST_PAGE_SIZE_MAX <const> = 4096 -- A script can pass a command fewer than 8,000 arguments.
 local FETCH_COMMANDS <const> = { string = "GET", hash = "HGETALL" } -- by key type
 local BLMOVE_WAIT_S <const> = 5 -- how long BLMOVE waits for a new element
+local SCAN_RESTARTS_MAX <const> = 3
+local CONCURRENT_TRIM <const> = "another connection has trimmed the list"
 
 -- Moves a page of elements atomically, at a fraction of the cost of one LMOVE each. It copies them before it removes
 -- them, because Redis does not undo a script that fails halfway.
@@ -66,6 +68,8 @@ for name, option in pairs(connection.options) do M.options[name] = option end
 ---@field private acked_offset integer? lists: the offset up to which the processing list may be trimmed
 ---@field private client myco.io.redis? lists and keys: the connection of the previous read, to detect a reconnect
 ---@field private run_id string? keys: identifies the server process, because a SCAN cursor is valid only in one
+---@field private has_no_run_id boolean? keys: the server does not report one, so `run_id` identifies the connection
+---@field private scan_restarts integer keys: how often this scan has started again
 ---@field private is_script_rejected boolean? lists: the server does not run MOVE_SCRIPT for this user
 ---@field private reconnect_offset integer? lists: the offset at the last reconnect; see read_list()
 ---@field private furthest table? keys: the position of the destination that is furthest ahead
@@ -82,28 +86,34 @@ local function furthest_offset(self)
   return math.max(self.position.offset or 0, (unrepeatable_source.furthest(self.context, self.part) or {}).offset or 0)
 end
 
--- Loads the offset of the processing list, and returns whether the list reaches the furthest offset. If it does not,
--- the server has lost data. WATCH, if permitted, keeps a delayed trim from an old connection from being applied twice.
-local function load_processing_list(self, client)
-  local key <const> = self.processing_key .. ":first"
-  local replies, message, code = client:pipeline { { "WATCH", key }, { "GET", key } }
-  if replies then message, code = redis.reply_error(replies[2]) end
+local function parse_offset(reply) return math.tointeger(tonumber(reply) or 0) or 0 end
+
+-- Loads the offset of the processing list, and returns whether the list reaches the furthest offset, plus any elements
+-- that were just moved. If it does not, the server has lost data.
+local function load_processing_list(self, client, moved_count)
+  local key <const> = self.processing_key
+  local replies, message, code = client:pipeline { { "GET", key .. ":first" }, { "LLEN", key } }
+  if replies then message, code = redis.reply_error(replies[1]) end
   if message then return nil, message, code end
-  self.trimmed_offset = math.tointeger(tonumber(replies[2] or 0)) or 0
-  local last_index <const> = furthest_offset(self) - self.trimmed_offset - 1
-  if last_index < 0 then return true end
-  replies, message, code = client:call("LRANGE", self.processing_key, last_index, last_index)
+  self.trimmed_offset = parse_offset(replies[1])
+  local last_index <const> = furthest_offset(self) + (moved_count or 0) - self.trimmed_offset - 1
+  if last_index < (tonumber(replies[2]) or 0) then return true end
+  replies, message, code = client:call("LRANGE", key, last_index, last_index) -- LLEN may be unavailable.
   return replies and replies[1] ~= nil, message, code
 end
 
--- Removes `count` elements from the processing list, and gives the first remaining one this offset.
+-- Removes `count` elements from the processing list, and gives the first remaining one this offset. WATCH, if it is
+-- available, keeps a delayed trim from an old connection from being applied twice.
 local function trim(self, client, count, offset)
-  local replies, message, code = connection.checked(client:pipeline {
-    { "MULTI" }, { "LTRIM", self.processing_key, count, -1 }, { "SET", self.processing_key .. ":first", offset },
-    { "EXEC" },
+  local key <const> = self.processing_key .. ":first"
+  local replies, message, code = client:pipeline { { "WATCH", key }, { "GET", key } }
+  if not replies then return nil, message, code end
+  if parse_offset(replies[2]) ~= self.trimmed_offset then return nil, CONCURRENT_TRIM, "EBUSY" end
+  replies, message, code = connection.checked(client:pipeline {
+    { "MULTI" }, { "LTRIM", self.processing_key, count, -1 }, { "SET", key, offset }, { "EXEC" },
   })
   if replies then replies, message, code = connection.checked(replies[4]) end
-  if not replies then return nil, message or "another connection has trimmed the list", code or "EBUSY" end
+  if not replies then return nil, message or CONCURRENT_TRIM, code or "EBUSY" end
   self.trimmed_offset = offset
   return true
 end
@@ -114,6 +124,13 @@ local function trim_acknowledged(self, client)
   return trim(self, client, self.acked_offset - self.trimmed_offset, self.acked_offset)
 end
 
+-- Renumbers the elements after a loss of data, so that no destination takes them for ones that it has.
+local function renumber(self, client)
+  self.context.log("warn", ("the Redis server has lost data of the list %s, so elements may be repeated")
+    :format(self.part))
+  return trim(self, client, 0, furthest_offset(self))
+end
+
 local function init_list_position(self, client)
   local is_intact <const>, message, code = load_processing_list(self, client)
   if is_intact == nil then return nil, message, code end
@@ -121,11 +138,7 @@ local function init_list_position(self, client)
   -- The previous run may have crashed before it removed the acknowledged elements.
   self.acked_offset, self.client = stored_offset, client
   self.position.offset = stored_offset or self.context.stops[self.part] and 0 or self.trimmed_offset
-  if not is_intact then -- Renumber the elements, so that no destination takes them for ones that it has.
-    self.context.log("warn", ("the Redis server has lost data of the list %s, so elements may be repeated")
-      :format(self.part))
-    return trim(self, client, 0, furthest_offset(self))
-  end
+  if not is_intact then return renumber(self, client) end
   if stored_offset and stored_offset < self.trimmed_offset then -- This is harmless if only the position is outdated.
     self.context.log("warn", ("%d elements of the Redis list %s were acknowledged after the stored position: if a "
       .. "destination has lost them, they cannot be read again"):format(self.trimmed_offset - stored_offset, self.part))
@@ -159,7 +172,7 @@ local function move_elements(self, client, limit)
   if not self.is_script_rejected then
     local count <const>, message, code =
       client:call("EVAL", MOVE_SCRIPT, 2, self.options.list, self.processing_key, limit)
-    if code ~= "EDENIED" and code ~= "EINVAL" then return count, message, code end
+    if not connection.is_unavailable(code) then return count, message, code end
     self.is_script_rejected = true -- If the cause is not the script, LMOVE reports it.
   end
   return move_one_by_one(self, client, limit)
@@ -185,14 +198,16 @@ local function read_elements(self, client, first, last, key)
   }, "LRANGE", key or self.processing_key, first, last)
 end
 
-local function read_list(self, client)
+-- After moving elements, this calls itself with their number, because they may fill the gap that a loss has left.
+local function read_list(self, client, moved_count)
   -- A crashed server may have lost its last second of writes, including our LTRIMs and any from destinations.
   -- Destinations detect such losses, so after a reconnect, remove no elements until they have acknowledged a new one.
   if client ~= self.client then
     self.client, self.reconnect_offset, self.acked_offset = client, self.position.offset, nil
   end
-  local ok, message, code = load_processing_list(self, client)
+  local ok, message, code = load_processing_list(self, client, moved_count)
   if ok == false then -- A destination on the same server has lost the same writes, so load all positions again.
+    if moved_count then renumber(self, client) end
     self.context.reopen()
     return nil, "the Redis server has lost data", "EIO"
   end
@@ -203,14 +218,13 @@ local function read_list(self, client)
     return {}, true
   end
   local first_index <const>, limit = self.position.offset - self.trimmed_offset, next_batch_element_limit(self)
-  local last_index <const> = first_index + limit - 1
   local count
-  count, message, code = read_elements(self, client, first_index, last_index)
+  count, message, code = read_elements(self, client, first_index, first_index + limit - 1)
   if count == 0 and self.context.dry then -- A dry run reads once, and must leave the elements in their list.
     count, message, code = read_elements(self, client, 0, limit - 1, self.options.list)
   elseif count == 0 then
     count, message, code = move_elements(self, client, limit)
-    if count and count > 0 then count, message, code = read_elements(self, client, first_index, last_index) end
+    if count and count > 0 then return read_list(self, client, count) end
   end
   if not count then return nil, message, code end
   self.lag = count < limit and 0 or client:call("LLEN", self.options.list) -- errors surface at the next read
@@ -221,9 +235,10 @@ local function read_list(self, client)
     return {}, true
   end
   if self.context.once then return false end
-  local moved -- Wait for an element. If one arrives, the next read returns it.
+  local moved
   moved, message, code = client:call("BLMOVE", self.options.list, self.processing_key, "LEFT", "RIGHT", BLMOVE_WAIT_S)
   if moved == nil then return nil, message, code end
+  if moved then return read_list(self, client, 1) end
   return {}
 end
 
@@ -247,17 +262,23 @@ local function fetch_values(self, client, keys)
 end
 
 local function read_keys(self, client)
-  local cursor = self.position.cursor
-  if cursor == "0" then return false end
+  if self.position.cursor == "0" then return false end
   if client ~= self.client then -- If the server does not identify itself, assume that it has restarted.
-    local info <const> = client:call("INFO", "server") or ""
-    self.client, self.run_id = client, info:match "run_id:(%w+)" or core.hash(tostring(math.random(0)))
+    local info <const>, message, code = client:call("INFO", "server")
+    if not info and not connection.is_unavailable(code) then return nil, message, code end
+    local run_id <const> = info and info:match "run_id:(%w+)"
+    self.client, self.run_id, self.has_no_run_id = client, run_id or core.hash(tostring(math.random(0))), not run_id
   end
-  if cursor and self.position.run_id ~= self.run_id then
+  if self.position.cursor and self.position.run_id ~= self.run_id then
+    if self.scan_restarts == SCAN_RESTARTS_MAX then
+      return nil, "cannot finish the scan of keys, because the Redis server may have restarted too often: allow the "
+        .. "Redis user to run INFO, and use an address that leads to a single server", "EINVAL"
+    end
     self.context.log("warn", "the Redis server may have restarted, so all keys are read again")
-    cursor = nil
+    self.position, self.scan_restarts = { offset = self.position.offset }, self.scan_restarts + 1
   end
-  local page, message, code = client:call("SCAN", cursor or 0, "MATCH", self.options.keys, "COUNT", self.page_size)
+  local page, message, code =
+    client:call("SCAN", self.position.cursor or 0, "MATCH", self.options.keys, "COUNT", self.page_size)
   local lines
   if page then lines, message, code = fetch_values(self, client, page[2]) end
   if not lines then return nil, message, code end
@@ -283,7 +304,7 @@ function M.open(options, context)
     options = options, context = context, server = server, part = options[mode], mode = READ_MODES[mode], position = {},
     page_size = math.max(1, math.min(PAGE_SIZE_MAX, context.batch_size // RECORD_SIZE_ESTIMATE)),
     batch = context.engine:batch(), parser = assert(context.engine:parser "jsonl"), trimmed_offset = 0,
-    processing_key = ("%s:taken:%s"):format(options.list or "", context.name),
+    processing_key = ("%s:taken:%s"):format(options.list or "", context.name), scan_restarts = 0,
   }
   for name, value in pairs(context.positions[self.part] or {}) do self.position[name] = value end
   -- A stored cursor of "0" means that the previous SCAN has finished, so start a new one.
@@ -311,7 +332,7 @@ function M.read(self)
     clear_batch(self)
     lines, message, code = self.mode.read(self, client)
     backlog_gc.set(self, lines and (self.lag or 0) > 0)
-    if code == "EBUSY" then self.server:close() end
+    if code == "EBUSY" and not self.has_no_run_id then self.server:close() end -- A reconnect would restart the scan.
     if lines == nil then return nil, message, code end
     if not lines then return nil end
     if lines[1] or message then -- Here `message` is not an error: if true, the batch is returned even without lines.

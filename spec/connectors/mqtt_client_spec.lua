@@ -13,8 +13,8 @@ describe("the MQTT client", function()
   local real_connect <const> = host.connect
   after_each(function() host.connect = real_connect end)
 
-  local function connect(reads)
-    local written <const> = {}
+  local function connect(reads, version)
+    local written <const>, warnings <const> = {}, {}
     host.connect = function()
       return {
         read = function() return table.remove(reads, 1), "closed", "ECLOSED" end,
@@ -26,7 +26,10 @@ describe("the MQTT client", function()
       }
     end
     local options <const> = { host = "127.0.0.1", port = 0, session = 0 }
-    return assert(client.connect({ client = "a", version = 5, received = {} }, options)), written
+    local session <const> = {
+      client = "a", version = version or 5, received = {}, log = function(_, text) table.insert(warnings, text) end,
+    }
+    return assert(client.connect(session, options)), written, warnings
   end
 
   it("reads the same messages when the input is split at any byte", function()
@@ -46,12 +49,50 @@ describe("the MQTT client", function()
     end
   end)
 
-  it("reports a rejected subscription after the messages that arrive in the same read", function()
-    local connection <close> = connect { CONNACK, "\x90\5\0\1\0\1\x87" .. "\x31\6\0\1a\0on" }
-    assert(connection:subscribe({ "a", "b" }, 1))
+  it("keeps receiving after a rejected subscription, warns once, and retries only that topic", function()
+    local connection <close>, written <const>, warnings <const> = connect {
+      CONNACK, "\x90\5\0\1\0\1\x87" .. "\x31\6\0\1a\0on", "\x30\7\0\1a\0off",
+      "\x90\4\0\2\0\x87" .. "\x30\5\0\1a\0x", "\x90\4\0\3\0\1",
+    }
+    assert(connection:renew({ "a", "b" }, 1))
     assert.equal("on", assert(connection:receive())[1].payload)
-    assert.is_false(connection:is_subscribed())
-    assert.matches("rejected the subscription to b", (select(2, connection:receive())))
+    assert.equal("off", assert(connection:receive())[1].payload)
+    for id = 2, 3 do
+      assert.is_false(connection:is_subscribed())
+      helper.wait_until("a retry", 10, function()
+        return table.concat(written):find(packets.encode_subscribe(id, { "b" }, 1, 5), 1, true)
+      end)
+      assert(connection:receive())
+    end
+    assert.is_true(connection:is_subscribed())
+    assert.equal(1, #warnings)
+    assert.matches("rejected the subscription to b", warnings[1])
+  end)
+
+  it("keeps receiving after a rejected unsubscription, and retries it", function()
+    local connection <close>, written <const> = connect { CONNACK, "\xB0\4\0\1\0\x87", "\x30\6\0\1a\0on" }
+    assert(connection:unsubscribe { "b" })
+    assert.equal("on", assert(connection:receive())[1].payload)
+    helper.wait_until("a retry", 10, function()
+      return table.concat(written):find(packets.encode_unsubscribe(2, { "b" }, 5), 1, true)
+    end)
+  end)
+
+  it("marks late retained messages as repeated only for renewed topics (protocol level 4)", function()
+    local PONG <const> = "\xD0\0"
+    local reads <const> = { "\x20\2\1\0", "\x90\3\0\1\1", PONG, "\x90\6\0\2\1\1\1\1", PONG, PONG }
+    local expected <const> = {
+      a = true, ["a/b/c"] = true, ab = false, ["x/1/y"] = true, ["x//y"] = true, ["x/1/2/y"] = false,
+      ["x/1/y/z"] = false, ["p-q.r$"] = true, ["p-qxr$"] = false, ["n/up"] = true, ["$SYS/up"] = false, new = false,
+    }
+    for topic in pairs(expected) do reads[#reads + 1] = string.pack("Bs1", 0x31, string.pack(">s2", topic)) end
+    local connection <close>, found <const> = connect(reads, 4), {}
+    assert(connection:subscribe({ "new" }, 1))
+    assert(connection:renew({ "a/#", "x/+/y", "p-q.r$", "+/up" }, 1))
+    for messages in connection.receive, connection do
+      for _, message in ipairs(messages) do found[message.topic] = message.is_repeated or false end
+    end
+    assert.same(expected, found)
   end)
 
   it("delivers a new QoS 2 message with the packet ID of an unreleased one, as after a broker's rollback", function()

@@ -25,8 +25,10 @@ local OVERSIZED_PREFIX_BYTES <const> = 128 * 1024 -- bytes of an oversized packe
 ---@class connectors.mqtt.client
 ---@field is_session_present boolean the broker resumed an existing session
 ---@field private qos integer? the requested QoS
----@field private refusal { message: string, code: string }? why the broker rejected a request or disconnected
----@field private renewal { topics: string[], qos: integer, pings_left: number, is_sent: boolean? }? see renew()
+---@field private disconnect { message: string, code: string }? why the broker disconnected
+---@field private rejected table<string, function> the method that retries the rejected request, by topic
+---@field private renewal { topics: string[], pings_left: integer }? a renewal that waits for the queue to drain
+---@field private renewed_patterns string[] Lua patterns for the renewed topic filters; see renew()
 ---@field private pending_pings integer
 ---@field private is_quiet boolean? only ping responses have arrived since the renewal's last ping
 ---@field private connection myco.io.stream|myco.io.tls
@@ -100,7 +102,8 @@ local function open_connection(session, options)
   if not connection then return nil, message, code end
   local self, is_open = setmetatable({
     connection = connection, session = session, buffer = "", skip_bytes = 0, last_packet_id = 0, pending_topics = {},
-    received_ms = loop.now_ms(), keep_alive = KEEP_ALIVE_SECONDS, pending_pings = 0,
+    received_ms = loop.now_ms(), keep_alive = KEEP_ALIVE_SECONDS, pending_pings = 0, rejected = {},
+    renewed_patterns = {},
   }, Client), false
   local _ <close> = setmetatable({}, { __close = function() -- also runs on a timeout
     if not is_open then connection:close() end
@@ -123,6 +126,9 @@ local function keep_alive_loop(self)
       return self.connection:close()
     end
     if not ping(self) then return end
+    if not self.renewal and not next(self.pending_topics) then -- No topic can be added while a retry yields.
+      for topic, retry in pairs(self.rejected) do retry(self, { topic }, self.qos) end
+    end
   end
 end
 
@@ -144,14 +150,14 @@ function M.connect(session, options)
   return self
 end
 
---- Sends a SUBSCRIBE. receive() reports whether the broker accepts it.
+--- Sends a SUBSCRIBE. If the broker rejects a topic, the client warns, and retries it after each keep-alive ping.
 ---@param topics string[]
 ---@param qos integer
 ---@return true?
 ---@return string? message
 ---@return string? code
 function Client:subscribe(topics, qos)
-  self.last_packet_id, self.qos = self.last_packet_id + 1, qos
+  self.last_packet_id, self.qos = self.last_packet_id % 0xFFFF + 1, qos
   self.pending_topics[self.last_packet_id] = topics
   return self.connection:write(packets.encode_subscribe(self.last_packet_id, topics, qos, self.session.version))
 end
@@ -161,14 +167,14 @@ end
 ---@return string? message
 ---@return string? code
 function Client:unsubscribe(topics)
-  self.last_packet_id = self.last_packet_id + 1
+  self.last_packet_id = self.last_packet_id % 0xFFFF + 1
   self.pending_topics[self.last_packet_id] = topics
   return self.connection:write(packets.encode_unsubscribe(self.last_packet_id, topics, self.session.version))
 end
 
 --- Subscribes again to topics that the session should have. Version 3.1.1 then repeats their retained messages, which
---- look like undelivered ones in the broker's queue. So receive() drains the queue, subscribes, and marks retained
---- messages with `is_repeated` until it has drained the queue again.
+--- look like undelivered ones in the broker's queue. So receive() drains the queue, subscribes, and from then on marks
+--- the retained messages of these topics with `is_repeated`. Newly published messages never have the retain flag.
 ---@param topics string[]
 ---@param qos integer
 ---@return true?
@@ -176,16 +182,22 @@ end
 ---@return string? code
 function Client:renew(topics, qos)
   if self.session.version == 5 then return self:subscribe(topics, qos) end
-  local has_changes <const> = self.last_packet_id > 0 -- A new topic's retained messages may follow a long backlog.
-  self.renewal = { topics = topics, qos = qos, pings_left = has_changes and math.huge or DRAIN_PINGS_MAX }
+  self.renewal, self.qos = { topics = topics, pings_left = DRAIN_PINGS_MAX }, qos
   return true
+end
+
+-- Converts a topic filter to a Lua pattern for a topic followed by "/". A wildcard does not match a leading "$".
+local function filter_to_pattern(filter)
+  local levels <const> = filter:gsub("[^%w/+#]", "%%%0"):gsub("%+", "[^/]*") .. "/$"
+  return (filter:find "^[+#]" and "^%f[^\0$]" or "^") .. levels:gsub("#/%$$", "")
 end
 
 -- The queue is drained if everything was acknowledged before a ping, and only the response has arrived since.
 local function continue_renewal(self, renewal)
   if self.is_quiet or renewal.pings_left == 0 then
-    self.renewal = not renewal.is_sent and { is_sent = true, pings_left = DRAIN_PINGS_MAX } or nil
-    return renewal.is_sent or self:subscribe(renewal.topics, renewal.qos)
+    self.renewal = nil
+    for i, filter in ipairs(renewal.topics) do self.renewed_patterns[i] = filter_to_pattern(filter) end
+    return self:subscribe(renewal.topics, self.qos)
   end
   self.is_quiet, renewal.pings_left = true, renewal.pings_left - 1
   return ping(self)
@@ -197,24 +209,26 @@ end
 
 local function on_suback(self, packet)
   local id, codes = packets.read_suback(self.buffer, packet.from, packet.to, self.session.version)
+  local is_subscription <const> = packet.kind == packets.SUBACK
   for i, topic in ipairs(self.pending_topics[id] or {}) do
-    if packet.kind == packets.SUBACK and assert(codes[i], "a reason code is missing") < self.qos then
+    local is_rejected <const> = codes[i] and codes[i] >= 0x80
+    if is_subscription and assert(codes[i], "a reason code is missing") < self.qos then
       self.session.log("warn", ("the MQTT broker granted only QoS %d for %s, so messages may be %s")
         :format(codes[i], topic, codes[i] == 0 and "lost" or "duplicated"))
-    elseif codes[i] and codes[i] >= 0x80 then
-      local message <const>, code <const> = packets.describe_reason_code(codes[i])
-      local request <const> = packet.kind == packets.SUBACK and "subscription to" or "unsubscription from"
-      self.refusal = { message = ("the broker rejected the %s %s: %s"):format(request, topic, message), code = code }
+    elseif is_rejected and not self.rejected[topic] then
+      self.session.log("warn", ("the MQTT broker rejected the %s %s: %s; retrying"):format(
+        is_subscription and "subscription to" or "unsubscription from", topic, packets.describe_reason_code(codes[i])))
     end
+    self.rejected[topic] = is_rejected and (is_subscription and Client.subscribe or Client.unsubscribe) or nil
   end
   self.pending_topics[id] = nil
 end
 
 local function on_disconnect(self, packet)
-  self.refusal = { message = "the broker closed the connection", code = "ENOTCONN" }
+  self.disconnect = { message = "the broker closed the connection", code = "ENOTCONN" }
   if packet.to == packet.from then return end
   local message <const>, code <const> = packets.describe_reason_code(self.buffer:byte(packet.from))
-  self.refusal = { message = ("%s: %s"):format(self.refusal.message, message), code = code }
+  self.disconnect = { message = ("%s: %s"):format(self.disconnect.message, message), code = code }
 end
 
 -- Collects a message. A redelivered QoS 2 message that is already stored is only acknowledged again. Only the DUP
@@ -223,7 +237,9 @@ local function on_publish(self, packet, incoming)
   local packet_end <const> = math.min(packet.to, #self.buffer + 1)
   local message <const> = packets.read_publish(self.buffer, packet.flags, packet.from, packet_end, self.session.version)
   message.is_whole = packet.is_whole
-  message.is_repeated = message.retained and self.renewal and self.renewal.is_sent or nil
+  for _, pattern in ipairs(message.retained and self.renewed_patterns or {}) do
+    message.is_repeated = message.is_repeated or (message.topic .. "/"):find(pattern) ~= nil
+  end
   if message.qos == 2 and packet.flags & DUP_FLAG ~= 0 and self.session.received[message.id] then
     table.insert(incoming.acks, packets.encode_ack(packets.PUBREC, message.id))
   else
@@ -267,8 +283,9 @@ function Client:receive()
     if not is_valid then return nil, "the broker sent an invalid MQTT packet: " .. tostring(parse_error), "EPROTO" end
     if received.acks[1] then self.connection:write(table.concat(received.acks)) end
     if received.messages[1] or had_pending and self:is_subscribed() then return received.messages end
-    if self.refusal then return nil, self.refusal.message, self.refusal.code end
-    if self.renewal and self.pending_pings == 0 and self:is_subscribed() then continue_renewal(self, self.renewal) end
+    if self.disconnect then return nil, self.disconnect.message, self.disconnect.code end
+    local is_idle <const> = self.pending_pings == 0 and not next(self.pending_topics)
+    if self.renewal and is_idle then continue_renewal(self, self.renewal) end
     local ok, message, code = read_into_buffer(self)
     if not ok then return nil, message, code end
   end
@@ -276,7 +293,7 @@ end
 
 --- Returns whether the broker has accepted all subscribe and unsubscribe requests.
 ---@return boolean
-function Client:is_subscribed() return next(self.pending_topics) == nil and not self.refusal end
+function Client:is_subscribed() return not next(self.pending_topics) and not next(self.rejected) end
 
 --- Acknowledges stored messages. If the connection breaks before the broker receives this, it sends them again.
 ---@param messages connectors.mqtt.message[]

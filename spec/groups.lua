@@ -157,7 +157,8 @@ local groups <const> = {
       spec/end_to_end/scale_in_spec.lua spec/end_to_end/security_spec.lua spec/end_to_end/star_topology_spec.lua
       spec/end_to_end/topology_spec.lua spec/end_to_end/upgrade_spec.lua
       spec/end_to_end/voters_spec.lua spec/lua_api/discovery_spec.lua spec/modules/script_spec.lua
-      spec/end_to_end/broken_link_spec.lua spec/end_to_end/cpu_quota_spec.lua]],
+      spec/end_to_end/broken_link_spec.lua spec/end_to_end/cpu_quota_spec.lua
+      spec/lua_api/discovery_consul_spec.lua]],
   },
   {
     name = "consistency-short", minutes = 2.5, about = "Each scenario of the group consistency, with 10 s of faults",

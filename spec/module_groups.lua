@@ -82,7 +82,7 @@ return {
       spec/end_to_end/workflow_row_order_spec.lua spec/end_to_end/workflow_retry_spec.lua
       spec/modules/added_destination_spec.lua spec/modules/live_spec.lua spec/connectors/conformance_spec.lua
       spec/connectors/source_buffer_spec.lua spec/connectors/unrepeatable_source_spec.lua
-      spec/end_to_end/workflow_backfill_spec.lua spec/end_to_end/workflow_endless_step_spec.lua]],
+      spec/end_to_end/workflow_backfill_spec.lua spec/end_to_end/workflow_blocked_thread_spec.lua]],
   },
   {
     name = "connectors", minutes = 3,

@@ -7,6 +7,7 @@
 #include <lauxlib.h>
 
 #include "base/mem.h"
+#include "bridge/blocked_code.h"
 #include "bridge/state.h"
 #include "sandbox/lua_values.h"
 
@@ -45,8 +46,8 @@ static bool may_exceed_limit(struct myco__lua_state *state, size_t growth)
 {
     size_t used_bytes = state->used_bytes + growth;
     if (!is_in_protected_call(state)) return true;
-    if (!state->watchdog.limit_ticks || growth > RESERVE_BLOCK_MAX || used_bytes > FAIL_ABOVE)
-        return false;
+    if (!state->watchdog.limit_ticks || myco__only_reports(&state->watchdog)) return false;
+    if (growth > RESERVE_BLOCK_MAX || used_bytes > FAIL_ABOVE) return false;
     if (used_bytes > CHECK_ABOVE && state->limit.depth > 0) {
         state->memory.is_check_due = true;
         myco__watchdog_set_hook(&state->watchdog, atomic_load(&state->watchdog.running), 1);

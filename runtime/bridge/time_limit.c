@@ -1,7 +1,7 @@
 /* Keeps Lua code from blocking its node. One hook enforces two limits:
  *
  * - In a node's state, each entry from C may hold the event loop for the option `lua_time`.
- *   watchdog.h installs the hook only when an entry is overdue. See also watch_code().
+ *   watchdog.h installs the hook only when an entry is overdue.
  * - A guarded task, such as REPL input, always has the hook. It is suspended when its time slice
  *   ends, as if it had yielded, and is aborted at its deadline.
  *
@@ -14,9 +14,9 @@
 #include <lauxlib.h>
 #include <string.h>
 
+#include "bridge/blocked_code.h"
 #include "bridge/state.h"
 #include "platform/clock.h"
-#include "sandbox/lua_values.h"
 
 #define HOOK_INTERVAL_INSTRUCTIONS 10000 /* About 50 µs */
 /* The time allowed in code that cannot yield, such as sort, gsub or a metamethod called from C. */
@@ -34,10 +34,9 @@
  * is aborted no sooner than this. */
 #define WAITING_TICKS_MIN (5000 / MYCO__WATCHDOG_TICK_MS)
 
-#define ABORT_MS_MAX   1e12 /* 31 years. Much longer limits would overflow as nanoseconds. */
-#define NO_LIMIT_TICKS (UINT_MAX / MYCO__WATCHDOG_TICK_MS) /* The limit after watch_code() */
+#define ABORT_MS_MAX 1e12 /* 31 years. Much longer limits would overflow as nanoseconds. */
 
-static const char aborted_key, watcher_key; /* In the registry */
+static const char aborted_key; /* In the registry */
 
 /* Pushes the message of an aborted coroutine, or nil. Returns whether there is one. */
 MYCO_OPTIONAL_RESULT static bool push_abort_message(lua_State *L, int coroutine)
@@ -121,7 +120,7 @@ static void store_first_message(struct myco__lua_state *state, lua_State *L, lua
     push_traceback(L, state->limit.entry.abort_reason, event);
     if (!state->limit.guard.task) {
         state->limit.last_abort_ns = uv_hrtime();
-        if (state->metrics) MYCO_METRIC_ADD(state->metrics, LUA_ABORTS, 1);
+        MYCO_METRIC_ADD(state->metrics, LUA_ABORTS, 1);
         myco__state_log(state, MYCO_LOG_WARN, lua_tostring(L, -1));
     }
     store_abort_message(L);
@@ -178,6 +177,10 @@ static void check_entry(struct myco__lua_state *state, lua_State *L, lua_Debug *
 {
     struct myco__time_limit *limit = &state->limit;
     struct myco__watchdog *watchdog = &state->watchdog;
+    if (myco__only_reports(watchdog)) {
+        myco__report_blocked_code(L, NULL);
+        return;
+    }
     unsigned ticks = myco__watchdog_claim_ticks(watchdog);
     if (!ticks) return;
     if (limit->entry.abort_reason) {
@@ -187,7 +190,7 @@ static void check_entry(struct myco__lua_state *state, lua_State *L, lua_Debug *
     limit->entry.held_ticks += ticks;
     uint64_t previous_cpu_ns = limit->entry.last_cpu_ns;
     limit->entry.last_cpu_ns = myco_thread_cpu_ns();
-    if (watchdog->limit_ticks == NO_LIMIT_TICKS || is_loading_library(L)) return;
+    if (is_loading_library(L)) return;
     if (previous_cpu_ns) limit->entry.charged_cpu_ns += limit->entry.last_cpu_ns - previous_cpu_ns;
     limit->entry.charged_ticks += ticks < watchdog->overdue_ticks ? ticks : watchdog->overdue_ticks;
     if (has_exceeded_limit(state)) {
@@ -200,18 +203,6 @@ static void check_entry(struct myco__lua_state *state, lua_State *L, lua_Debug *
         myco__state_log(state, MYCO_LOG_WARN, lua_tostring(L, -1));
         lua_pop(L, 1);
     }
-}
-
-/* Calls the function of watch_code(). Returns whether to suspend `L`. */
-static bool ask_watcher(struct myco__lua_state *state, lua_State *L)
-{
-    lua_rawgetp(L, LUA_REGISTRYINDEX, &watcher_key);
-    lua_pushinteger(L, (lua_Integer)state->limit.entry.held_ticks * MYCO__WATCHDOG_TICK_MS);
-    lua_pushboolean(L, lua_isyieldable(L));
-    myco__watchdog_sync(&state->watchdog);
-    if (lua_pcall(L, 2, 2, 0) != LUA_OK) return false; /* Lua pops what a hook has pushed. */
-    if (lua_toboolean(L, -1)) state->limit.entry.abort_reason = "the code did not return in time";
-    return lua_toboolean(L, -2);
 }
 
 /* Returns why the guarded task must be aborted, or NULL. */
@@ -236,17 +227,13 @@ void myco__on_limit_hook(lua_State *L, lua_Debug *event)
     check_entry(state, L, event);
     if (is_slice_over && !limit->entry.abort_reason)
         limit->entry.abort_reason = check_guard(limit, can_pause, now_ns);
-    bool must_ask = state->watchdog.limit_ticks == NO_LIMIT_TICKS && limit->entry.held_ticks &&
-                    !limit->entry.abort_reason && !limit->guard.task && has_user_frame(L, L);
-    bool seeks_user = must_ask && myco__code_kind(L, event) != MYCO__CODE_USER;
-    if (must_ask && !seeks_user) can_pause = ask_watcher(state, L);
     if (limit->entry.abort_reason || is_aborted(L)) {
         continue_abort(state, L, event);
         return;
     }
     /* Suspending a task inside the scheduler would leave the ready queue half updated. */
     bool must_step = can_pause && myco__code_kind(L, event) == MYCO__CODE_SCHEDULER;
-    int interval = must_step ? 1 : limit->guard.task || seeks_user ? HOOK_INTERVAL_INSTRUCTIONS : 0;
+    int interval = must_step ? 1 : limit->guard.task ? HOOK_INTERVAL_INSTRUCTIONS : 0;
     myco__watchdog_set_hook(&state->watchdog, L, interval);
     if (state->memory.is_check_due) myco__memory_check(state, L, event);
     if (can_pause && !must_step) lua_yield(L, 0);
@@ -348,7 +335,8 @@ int myco__lua_set_time_slice(lua_State *L)
 static int push_is_loop_held(lua_State *L)
 {
     const struct myco__lua_state *state = lua_touserdata(L, lua_upvalueindex(1));
-    lua_pushboolean(L, myco__watchdog_is_slow(&state->watchdog));
+    const struct myco__watchdog *watchdog = &state->watchdog;
+    lua_pushboolean(L, myco__watchdog_is_slow(watchdog) && !myco__only_reports(watchdog));
     return 1;
 }
 
@@ -368,22 +356,10 @@ static int abort_caller(lua_State *L)
     return 1;
 }
 
-/* watch_code(watcher): in a state without a time limit, each tick of the user's overdue code calls
- * watcher(blocked_ms, can_yield), which returns whether to suspend it, and whether to abort it. */
-static int watch_code(lua_State *L)
-{
-    struct myco__watchdog *watchdog = &myco__state_of(L)->watchdog;
-    if (watchdog->limit_ticks) return 0;
-    lua_rawsetp(L, LUA_REGISTRYINDEX, &watcher_key);
-    myco__replace_watched_functions(L);
-    int rc = myco__watchdog_start(watchdog, UINT_MAX, NULL);
-    return rc ? luaL_error(L, "cannot start the watchdog thread: %s", strerror(rc)) : 0;
-}
-
 void myco__time_limit_register(lua_State *L)
 {
-    myco__set_function_field(L, "watch_code", watch_code);
-    myco__set_function_field(L, "abort_caller", abort_caller);
+    lua_pushcfunction(L, abort_caller);
+    lua_setfield(L, -2, "abort_caller");
     lua_pushlightuserdata(L, myco__state_of(L));
     lua_pushcclosure(L, push_is_loop_held, 1);
     lua_setfield(L, -2, "is_loop_held");

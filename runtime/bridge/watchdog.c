@@ -1,6 +1,8 @@
 /* See watchdog.h. */
 #include "bridge/watchdog.h"
 
+#include "bridge/blocked_code.h"
+#include "bridge/state.h"
 #include "platform/clock.h"
 
 #define LIMIT_TICKS_MIN 4
@@ -42,9 +44,14 @@ void myco__watchdog_set_hook(struct myco__watchdog *watchdog, lua_State *L, int 
 static void report_long_c_call(struct myco__watchdog *watchdog)
 {
     myco_mutex_unlock(&watchdog->lock); /* The host's log callback may wait for the loop thread. */
-    MYCO_WARN(watchdog->log, "lua",
-        "Lua code is blocking the event loop in a C function, which cannot be interrupted",
-        "blocked_ms=%d", C_CALL_REPORT_TICKS * MYCO__WATCHDOG_TICK_MS);
+    if (myco__only_reports(watchdog))
+        myco__state_log(MYCO_CONTAINER(watchdog, struct myco__lua_state, watchdog), MYCO_LOG_WARN,
+            "a workflow has blocked its thread for over 10 s in a C function, such as "
+            "os.execute()");
+    else
+        MYCO_WARN(watchdog->log, "lua",
+            "Lua code is blocking the event loop in a C function, which cannot be interrupted",
+            "blocked_ms=%d", C_CALL_REPORT_TICKS * MYCO__WATCHDOG_TICK_MS);
     myco_mutex_lock(&watchdog->lock);
 }
 
@@ -60,6 +67,8 @@ static bool wait_for_tick(struct myco__watchdog *watchdog, unsigned entry)
 
 static void watch_entry(struct myco__watchdog *watchdog, unsigned entry)
 {
+    unsigned c_call_ticks = C_CALL_REPORT_TICKS;
+    if (myco__only_reports(watchdog)) c_call_ticks += MYCO__BLOCKED_TICKS;
     for (unsigned ticks = 1; wait_for_tick(watchdog, entry); ticks++) {
         atomic_store(&watchdog->slow_entry, entry);
         watchdog->unclaimed_ticks++;
@@ -67,7 +76,7 @@ static void watch_entry(struct myco__watchdog *watchdog, unsigned entry)
         if (ticks + 1 == watchdog->overdue_ticks) atomic_store(&watchdog->is_overdue, true);
         if (ticks >= watchdog->overdue_ticks)
             install_hook(watchdog, atomic_load(&watchdog->running), 1);
-        if (watchdog->unclaimed_ticks == C_CALL_REPORT_TICKS) report_long_c_call(watchdog);
+        if (watchdog->unclaimed_ticks == c_call_ticks) report_long_c_call(watchdog);
     }
     watchdog->unclaimed_ticks = 0;
     atomic_store(&watchdog->is_overdue, false);
@@ -97,6 +106,7 @@ int myco__watchdog_start(struct myco__watchdog *watchdog, unsigned limit_ms, str
     watchdog->log = log;
     watchdog->overdue_ticks =
         ticks / 2 < MYCO__WATCHDOG_REPORT_TICKS ? ticks / 2 : MYCO__WATCHDOG_REPORT_TICKS;
+    if (limit_ms == MYCO__NO_TIME_LIMIT) watchdog->overdue_ticks = MYCO__BLOCKED_TICKS;
     myco_mutex_init(&watchdog->lock);
     myco_cond_init(&watchdog->wake);
     int rc = myco_thread_start(&watchdog->thread, run_watchdog, watchdog);

@@ -1,5 +1,5 @@
 /* The standard functions that a node's Lua state replaces, so that time_limit.c can interrupt all
- * code. They behave like the originals.
+ * code. They behave like the originals. blocked_code.c needs the first two kinds.
  *
  * - The coroutine functions record which coroutine runs.
  * - pcall() and xpcall() synchronize with the watchdog, and report an abort with its own message.
@@ -7,6 +7,7 @@
  *   which is collected with the table, and calls __gc on a coroutine of its own. */
 #include <lauxlib.h>
 
+#include "bridge/blocked_code.h"
 #include "bridge/state.h"
 #include "sandbox/lua_values.h"
 
@@ -220,9 +221,11 @@ void myco__replace_watched_functions(lua_State *L)
     lua_pushglobaltable(L);
     myco__set_function_field(L, "pcall", watched_pcall);
     myco__set_function_field(L, "xpcall", watched_xpcall);
-    lua_pushliteral(L, "__gc");
-    lua_pushcclosure(L, watched_setmetatable, 1);
-    state->limit.setmetatable = replace_function(L, "setmetatable");
+    if (!myco__only_reports(&state->watchdog)) {
+        lua_pushliteral(L, "__gc");
+        lua_pushcclosure(L, watched_setmetatable, 1);
+        state->limit.setmetatable = replace_function(L, "setmetatable");
+    }
     lua_getfield(L, -1, "coroutine");
     myco__set_function_field(L, "wrap", watched_wrap);
     lua_pushcfunction(L, watched_resume);

@@ -203,21 +203,7 @@ describe("a Lua function in a workflow", function()
     local failures = batch:failures()
     assert.matches("more than 1 MiB", failures[1].reason)
     assert.matches("the limit is 100 ms per batch", failures[2].reason)
-    assert.matches("the limit is 100 ms per batch", failures[3].reason)
-  end)
-
-  it("resumes a batch after each record that times out, and counts and transforms every record once", function()
-    local engine = record.engine { batch_ms = 100 }
-    local batch = read(engine, '{"id":1}\n{"id":2}\n{"id":3}\n{"id":4}')
-    local function add(r) r.sum = (r.sum or 0) + 1 end
-    local steps = assert(engine:steps { add, function(r) while r.id % 2 == 0 do add(r) end add(r) end, add })
-    local step, row, reason = steps:run(batch, 1, 3, 0)
-    assert.same({ 2, 2 }, { step, row })
-    assert.matches("record_spec.lua:%d+: the function took too long", reason)
-    while step do step, row = steps:run(batch, step, 3, row) end
-    assert.equal('{"id":1,"sum":3}\n{"id":3,"sum":3}\n', batch:json())
-    local counts = steps:counts()[2]
-    assert.same({ 4, 2, 2 }, { counts.received, counts.sent, counts.failed })
+    assert.matches("record_spec.lua:%d+: the function took too long: the limit is 100 ms per batch", failures[3].reason)
   end)
 end)
 

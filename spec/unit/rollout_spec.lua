@@ -96,6 +96,10 @@ describe("the rollout of a workflow version", function()
     return look()
   end
 
+  it("waits, and is not rolled back, while the thread of the new version is blocked", function()
+    assert.equal("trying", after_trial { state = "stalled", stall = { since_ms = 1 }, records = 5, written = 5 })
+  end)
+
   it("is rolled back if the new version stalls", function()
     assert.equal("back", after_trial { state = "stalled", message = "http-send: 401", records = 5, written = 0 })
     assert.equal("the new version stalled on 1 of 1 daemons: http-send: 401", rollout.reason)

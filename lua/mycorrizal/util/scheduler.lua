@@ -65,7 +65,6 @@ local function resume(task, wait, ...)
   if not ok then return M.on_crash(task, what) end
   if what ~= WAIT and what ~= CLOSE and status(task.co) == "suspended" then loop.defer(resume, task) end
 end
-M.resume = resume
 
 --- Schedules the first resume of a task's coroutine, with these arguments.
 ---@param task any

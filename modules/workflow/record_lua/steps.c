@@ -121,8 +121,7 @@ int myco__engine_create_steps(lua_State *L)
     return 1;
 }
 
-/* run(batch [, first, last, row]): runs all steps or that range. Marks dropped and failed records.
- * With `row` (0 to begin), a timeout returns `first` and `row` to resume at, and a message. */
+/* run(batch [, first, last]): runs all steps or that range. Marks dropped and failed records. */
 static int steps_run(lua_State *L)
 {
     struct lua_steps *steps = luaL_checkudata(L, 1, STEPS_METATABLE);
@@ -135,15 +134,14 @@ static int steps_run(lua_State *L)
         "the step number is out of range: it must be from 1 to the number of steps");
     luaL_argcheck(L, last <= (lua_Integer)steps->step_count, 4,
         "the step number is out of range: it must be from 1 to the number of steps");
-    engine->transform.may_pause = !lua_isnoneornil(L, 5);
-    engine->transform.next_row = (uint32_t)myco__opt_integer(L, 5, "row", 0, batch->row_count, 0);
+    engine->transform.caller = L;
     batch->matches_input = false;
     uint64_t start_ns = uv_hrtime();
     uint32_t live_count = myco__batch_live_row_count(batch);
     for (lua_Integer i = first - 1; i < last; i++) {
         struct step_stats *stats = &steps->steps[i].stats;
         uint32_t failed = batch->failure_count;
-        if (!engine->transform.next_row) stats->received += live_count;
+        stats->received += live_count;
         struct rec_step *step = steps->steps[i].step;
         batch->running_step = (uint16_t)(i + 1);
         if (step)
@@ -155,17 +153,12 @@ static int steps_run(lua_State *L)
             myco__transform_run(&engine->transform, steps->steps[i].function, batch);
         uint64_t now_ns = uv_hrtime();
         live_count = myco__batch_live_row_count(batch);
-        if (!engine->transform.next_row) stats->sent += live_count;
+        stats->sent += live_count;
         stats->failed += batch->failure_count - failed;
         stats->elapsed_ns += now_ns - start_ns;
         start_ns = now_ns;
-        batch->running_step = 0;
-        if (!engine->transform.next_row) continue;
-        lua_pushinteger(L, i + 1);
-        lua_pushinteger(L, engine->transform.next_row);
-        lua_pushstring(L, engine->transform.timeout_message);
-        return 3;
     }
+    batch->running_step = 0;
     return 0;
 }
 

@@ -2,6 +2,7 @@
 #include "bridge/runner_thread.h"
 
 #include "bridge/bind/bind.h"
+#include "bridge/blocked_code.h"
 #include "sandbox/msgpack.h"
 
 #define RUNNER_METATABLE "mycorrizal.runner"
@@ -77,5 +78,5 @@ static int runner_send(lua_State *L)
     return rc ? luaL_error(L, "%s", myco_last_error(rc)->message) : 0;
 }
 
-const luaL_Reg myco__runner_functions[] = {
-    {"runner", runner_open}, {"runner_send", runner_send}, {NULL, NULL}};
+const luaL_Reg myco__runner_functions[] = {{"runner", runner_open}, {"runner_send", runner_send},
+    {"watch_code", myco__lua_watch_code}, {NULL, NULL}};

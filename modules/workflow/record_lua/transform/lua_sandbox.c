@@ -6,6 +6,7 @@
 #include <uv.h>
 
 #include "base/err.h"
+#include "bridge/blocked_code.h"
 #include "platform/text.h"
 #include "record_lua/bindings.h"
 #include "record_lua/transform/record_view.h"
@@ -13,7 +14,7 @@
 /* Lua registry indexes. Lower ones belong to Lua itself and to
  * MYCO_TRANSFORM_OBJECTS_REGISTRY_INDEX. */
 enum { VIEW_REF = 4, TABLES_REF };
-enum { HOOK_INSTRUCTIONS = 1000, RECORD_TIME_DIVISOR = 100 };
+enum { HOOK_INSTRUCTIONS = 1000, RECORD_TIME_DIVISOR = 100, MESSAGE_SIZE = 160 };
 
 static void *sandbox_alloc(void *data, void *memory, size_t old_size, size_t new_size)
 {
@@ -30,9 +31,8 @@ static void on_timeout(lua_State *L, lua_Debug *event)
     if (transform->record_deadline_ns && uv_hrtime() < transform->record_deadline_ns) return;
     lua_sethook(L, on_timeout, LUA_MASKCOUNT, 1); /* Keeps interrupting even inside pcall(). */
     if (!transform->has_timed_out && lua_getinfo(L, "Sl", event))
-        snprintf(transform->timeout_message, sizeof transform->timeout_message,
-            "%s:%d: the function took too long: the limit is %d ms per batch", event->short_src,
-            event->currentline, (int)(transform->batch_timeout_ns / 1000000));
+        snprintf(transform->timeout_location, sizeof transform->timeout_location, "%s:%d",
+            event->short_src, event->currentline);
     transform->has_timed_out = true;
     /* Only this error skips the handler of xpcall(), which no hook could interrupt. */
     lua_pushliteral(L, "not enough memory");
@@ -91,15 +91,20 @@ void myco__transform_close(struct myco__transform *transform)
     myco__pool_free(&transform->pool);
 }
 
-static const char *error_message(struct myco__transform *transform, int status, char text[64])
+static const char *error_message(
+    struct myco__transform *transform, int status, char text[MESSAGE_SIZE])
 {
     lua_State *L = transform->L;
     if (status == LUA_ERRMEM && transform->pool.hit_limit) {
-        snprintf(text, 64, "the function used more than %zu MiB of memory",
+        snprintf(text, MESSAGE_SIZE, "the function used more than %zu MiB of memory",
             transform->pool.max_bytes >> 20);
         return text;
     }
-    if (status == LUA_ERRMEM && transform->has_timed_out) return transform->timeout_message;
+    if (status == LUA_ERRMEM && transform->has_timed_out) {
+        snprintf(text, MESSAGE_SIZE, "%s: the function took too long: the limit is %d ms per batch",
+            transform->timeout_location, (int)(transform->batch_timeout_ns / 1000000));
+        return text;
+    }
     if (status == LUA_ERRMEM) return "out of memory";
     return lua_type(L, -1) == LUA_TSTRING ? lua_tostring(L, -1)
                                           : "the function raised an error that is not a string";
@@ -109,7 +114,7 @@ int myco__transform_pcall(
     struct myco__transform *transform, lua_CFunction work, void *data, struct myco_err *err)
 {
     lua_State *L = transform->L;
-    char text[64];
+    char text[MESSAGE_SIZE];
     transform->pool.hit_limit = transform->has_timed_out = false;
     lua_pushcfunction(L, work);
     lua_pushlightuserdata(L, data);
@@ -159,24 +164,23 @@ void myco__transform_each_row(struct myco__transform *transform, int function,
     struct rec_batch *batch, myco__call_cb call, void *data)
 {
     lua_State *L = transform->L;
-    struct row_transform_progress loop = {batch, transform->next_row, function, call, data};
-    char text[64];
+    struct row_transform_progress loop = {batch, 0, function, call, data};
+    char text[MESSAGE_SIZE];
     struct myco_locale *host_locale = myco_use_c_locale();
-    uint64_t now_ns = uv_hrtime(), limit_ns = transform->batch_timeout_ns;
-    transform->record_deadline_ns = loop.next_row ? now_ns + limit_ns / RECORD_TIME_DIVISOR : 0;
-    myco__watchdog_arm(&transform->watchdog_entry, loop.next_row ? now_ns : now_ns + limit_ns);
-    transform->next_row = 0;
-    while (loop.next_row < batch->row_count && !transform->next_row) {
+    transform->record_deadline_ns = 0;
+    myco__watchdog_arm(&transform->watchdog_entry, uv_hrtime() + transform->batch_timeout_ns);
+    while (loop.next_row < batch->row_count) {
         transform->pool.hit_limit = transform->has_timed_out = false;
         lua_pushcfunction(L, transform_remaining_rows);
         lua_pushlightuserdata(L, &loop);
         int status = lua_pcall(L, 1, 0, 0);
         if (status == LUA_OK) continue;
+        if (transform->has_timed_out)
+            myco__report_blocked_code(transform->caller, transform->timeout_location);
         extend_deadline(transform);
         rec_fail_row(
             batch, &batch->rows[loop.next_row - 1], "%s", error_message(transform, status, text));
         lua_settop(L, 0);
-        if (transform->has_timed_out && transform->may_pause) transform->next_row = loop.next_row;
     }
     myco__view_begin(transform->view, NULL, NULL);
     myco__watchdog_disarm(&transform->watchdog_entry);

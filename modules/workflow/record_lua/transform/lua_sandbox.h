@@ -26,9 +26,8 @@ struct myco__transform {
     uint64_t batch_timeout_ns;
     uint64_t record_deadline_ns; /* After the batch times out, when to stop this record; 0: now. */
     bool has_timed_out; /* The memory error of the last call was raised by the time limit. */
-    char timeout_message[160];
-    bool may_pause;    /* A step returns after each record that times out. */
-    uint32_t next_row; /* Where a step starts. Afterwards, where it must continue, or 0. */
+    char timeout_location[LUA_IDSIZE + 16]; /* The file and line at which that happened. */
+    lua_State *caller;                      /* The coroutine that runs the steps. Not owned. */
 };
 
 /* Creates the sandbox. A `memory` or `batch_ms` of 0 selects the default limit. */

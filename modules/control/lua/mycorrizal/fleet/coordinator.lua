@@ -37,6 +37,7 @@ local function summarize_daemon(record)
       version = item.version, state = item.state, message = item.message, records = record_counts.records or 0,
       failed = record_counts.failed or 0, refused = item.refused, given = item.given,
       written = record_counts.written or item.written, is_retrying = item.is_retrying, is_busy = item.is_busy,
+      stall = item.stall,
     }
   end
   return {

@@ -28,7 +28,7 @@ M.OFFLINE_AFTER_MS = 60000 -- Time without a report after which a daemon is offl
 ---@class myco.rollout.tally The results of one version of a workflow, summed over the daemons.
 ---@field daemons integer daemons that run this version or have rejected it
 ---@field stopped integer daemons that rejected it, or on which it stopped with an error
----@field stalled integer daemons on which it is stalled
+---@field stalled integer daemons on which one of its steps is stalled
 ---@field blocked integer daemons on which it cannot deliver now: it is retrying, stalled, paused or failed
 ---@field busy integer daemons on which it has delivered records repeatedly in the last minute
 ---@field stall_reason string? the message of the stalled daemon whose name sorts first
@@ -49,6 +49,7 @@ M.OFFLINE_AFTER_MS = 60000 -- Time without a report after which a daemon is offl
 ---@field message string?
 ---@field records integer records processed since this version started
 ---@field written integer?
+---@field stall { step: string? }?
 ---@field is_retrying boolean?
 ---@field is_busy boolean?
 ---@field failed integer
@@ -117,10 +118,16 @@ local function new_tally()
   return { daemons = 0, stopped = 0, stalled = 0, blocked = 0, busy = 0, records = 0, written = 0, failed = 0 }
 end
 
+-- A stall without a step is a blocked thread. That only delays a rollout, because the code may merely be slow, or
+-- belong to another workflow.
+local function has_stalled_step(status)
+  return status.state == "stalled" and (not status.stall or status.stall.step ~= nil)
+end
+
 local function add_to_tally(tally, status)
   tally.records, tally.failed = tally.records + status.records, tally.failed + status.failed
   tally.written = tally.written + (status.written or status.records - status.failed)
-  if status.state == "stalled" then tally.stalled = tally.stalled + 1 end
+  if has_stalled_step(status) then tally.stalled = tally.stalled + 1 end
   if BLOCKED_STATES[status.state] or status.is_retrying then tally.blocked = tally.blocked + 1 end
   if status.is_busy then tally.busy = tally.busy + 1 end
 end
@@ -141,7 +148,7 @@ function M.tally(daemons, workflow, version)
     end
     if status and status.version == version then
       add_to_tally(tally, status)
-      if status.state == "stalled" and (not first_stalled or daemon.name < first_stalled) then
+      if has_stalled_step(status) and (not first_stalled or daemon.name < first_stalled) then
         first_stalled, tally.stall_reason = daemon.name, status.message
       end
     end

@@ -78,6 +78,9 @@ function M.cluster.workflow_stalled(report, facts)
     if status.state ~= "stalled" then return end
     local advice = "fix the cause, and the workflow continues automatically; see pulse workflow log "
       .. platform.quote(status.name)
+    if status.stall and not status.stall.step then -- A blocked thread cannot return the workflow's log.
+      advice = "wait if the code is only slow; see the log of the node or daemon"
+    end
     if (status.failed or 0) > 0 then
       advice = advice .. ". Records that already failed are not retried automatically: see pulse failed list"
     end

@@ -79,7 +79,6 @@ end
 ---@field running myco.workflow.run?
 ---@field waiting myco.task? The task that waits for the next scheduled run.
 ---@field stopped boolean?
----@field stop_watching fun() Removes the signal handlers.
 
 -- Waits for the run to end. A request to copy a table again stops it early, as a source reads those only on opening.
 local function wait_for_resync_or_end(self)
@@ -167,12 +166,25 @@ local function find_checkpoints(self)
   return self.start_points ~= nil or print_error(message)
 end
 
--- Stops gracefully. The signal handlers are removed, so that a second signal terminates the process immediately.
 local function stop_gracefully(self)
   self.stopped = true
-  self.stop_watching()
   if self.waiting then self.waiting:cancel() end
   if self.running then self.running:stop() end
+end
+
+-- Handles SIGINT and SIGTERM until the returned function is called.
+local function watch_stop_signals(self)
+  local on_reply
+  local thread <const> = assert(core.runner(self.node.handle, "mycorrizal.workflow.cli.signal_thread", function(message)
+    if message == "stop" then stop_gracefully(self) else on_reply(message) end
+  end))
+  local function request(message, callback)
+    on_reply = callback
+    core.runner_send(thread, message)
+    return true
+  end
+  assert(task.await(request, self.plan.name), "the thread that handles signals did not start")
+  return function() task.await(request, false) end
 end
 
 ---@param file string
@@ -181,7 +193,6 @@ end
 ---@return boolean? is_interrupted A signal has stopped the run.
 function M.run(file, options)
   local _ <close> = setmetatable({}, { __close = sighup_reload.handle_sighup({ file, options.config }, print_error) })
-  core.watch_code(require("mycorrizal.workflow.engine.long_steps").on_overdue)
   local plan = definition_plan.load_or_print_errors(file, options.connections)
   if not plan then return EXIT_INVALID end
   local data_dir = data_directory.path(plan, options)
@@ -199,13 +210,17 @@ function M.run(file, options)
     cancel_release_timer = loop.after(RELEASE_INTERVAL_MS, release_library_memory)
   end
   release_library_memory()
-  self.stop_watching = tty.watch_signals({ sigint = true, sigterm = true }, function() stop_gracefully(self) end)
+  local stop_watching <const> = watch_stop_signals(self)
+  core.watch_code(function(location)
+    print_error(("warn: %s: Lua code has blocked the thread of %s for 10 s. If that code does not return, end the "
+      .. "process with two signals, and fix it"):format(location, plan.name))
+  end)
   local status = "failed"
   if find_checkpoints(self) then
     local is_scheduled = plan.schedule and not options.once
     if is_scheduled then status = run_on_schedule(self) else status = run_until_done(self, options.once ~= nil) end
   end
-  self.stop_watching()
+  stop_watching()
   cancel_release_timer()
   node:close()
   return status == "done" and EXIT_OK or EXIT_FAILED, self.stopped

@@ -7,11 +7,9 @@ local change_fields <const> = require "mycorrizal.workflow.engine.change_fields"
 local change_guards <const> = require "mycorrizal.workflow.engine.change_guards"
 local destination_writer <const> = require "mycorrizal.workflow.engine.destination_writer"
 local external_step <const> = require "mycorrizal.workflow.engine.external_step"
-local long_steps <const> = require "mycorrizal.workflow.engine.long_steps"
 local replica_edge <const> = require "mycorrizal.workflow.engine.replica_edge"
 local schema_flow <const> = require "mycorrizal.workflow.engine.schema_flow"
 local shared_destination <const> = require "mycorrizal.workflow.engine.shared_destination"
-local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
 
@@ -153,19 +151,10 @@ local function unreported_failures(node, batch, known_count)
   return added_failures, #failures
 end
 
--- Pauses after each record that exceeds a function's time limit, because a large batch may have thousands of them.
-local function run_with_pauses(node, batch, first, last, row)
-  local step <const>, next_row <const>, reason <const> = node.steps:run(batch, first, last, row or 0)
-  if not step then return end
-  long_steps.report(node.names[step], reason)
-  task.sleep "10ms"
-  return run_with_pauses(node, batch, step, last, next_row)
-end
-
 -- Runs the steps one at a time, to sample the records after each. Returns the cursor that tracks the sampled records.
 local function run_steps_with_sampling(node, batch, samples, sample_cursor)
   for i, name in ipairs(node.names) do
-    run_with_pauses(node, batch, i, i)
+    node.steps:run(batch, i, i)
     sample_cursor = samples:after_step(sample_cursor, name, batch)
   end
   return sample_cursor
@@ -184,9 +173,9 @@ local function run_steps(node, batch, range, sample_cursor)
   end
   for i, name in ipairs(range.substitutes and node.names or {}) do
     local substitute <const> = range.substitutes[name]
-    if substitute then substitute:run(batch) elseif substitute == nil then run_with_pauses(node, batch, i, i) end
+    if substitute then substitute:run(batch) elseif substitute == nil then node.steps:run(batch, i, i) end
   end
-  if not range.substitutes then run_with_pauses(node, batch) end
+  if not range.substitutes then node.steps:run(batch) end
   return true
 end
 

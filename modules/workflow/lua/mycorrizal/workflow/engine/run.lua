@@ -42,8 +42,6 @@ local STOP_GRACE_PERIOD_MS <const> = 5000 -- How long a stopping run waits for r
 ---@field ahead table<myco.workflow.step, any> Handles of sources that already listen while destinations are opened.
 ---@field private source_states table<myco.workflow.step, table> What sources store in addition to their positions.
 ---@field options table
----@field blocked table? The step that long_steps.lua last reported.
----@field abort_at_ms number? After a stop: when long_steps.lua aborts a step.
 ---@field private task myco.task
 ---@field private work myco.task? The child of `task` that does everything except closing.
 ---@field private cancel_stop_timer fun()? Cancels the timer that limits a graceful stop.
@@ -195,8 +193,7 @@ local function run_to_end(self)
   local ok, raised = pcall(work_task.join, work_task)
   if not ok then self:fail(work_task.traceback or tostring(raised), "ELUA") end
   if self.cancel_stop_timer then self.cancel_stop_timer() end
-  local closing <const> = task.try(close_steps, self)
-  if closing.status == "failed" then self.status, self.message, self.code = "failed", closing.traceback, "ELUA" end
+  close_steps(self)
   store_pauses(self)
   if self.status == "reopening" then
     self.written_before = self:written_count()
@@ -243,13 +240,11 @@ function M.start(plan, options)
   self.retrier = retry_with_backoff.new(options.log, options.retry_timeout_ms,
     function() return self.status ~= "running" end)
   self.task = task.start(run_to_end, self)
-  rawset(self.task, "workflow_run", self) -- For long_steps.lua
   return self
 end
 
 --- Stops the run after delivering the records in flight. If that times out, they are read again at the next start.
 function Run:stop()
-  self.abort_at_ms = self.abort_at_ms or loop.now_ms() + STOP_GRACE_PERIOD_MS
   if self.status ~= "running" and self.status ~= "reopening" then return end
   self.status = "stopping"
   self:interrupt()

@@ -20,16 +20,26 @@ local RUNNERS_MAX <const> = 64
 local DEFAULT_STOP_TIMEOUT <const> = "30s"
 local DEFAULT_STALLED_AFTER <const> = "15s"
 local REPLY_TIMEOUT <const> = "10s"
-local SILENCE_MS_MAX <const> = 15000 -- A step may block its runner for 10 s before it is paused.
+-- A tick is longer than the interval of a runner's reports, so the timer does not fire while the runner responds.
+local SILENCE_MS_MIN <const>, SILENCE_TICK_MS <const> = 15000, 1500
+local ACTIVE_STATES <const> = { running = true, stalled = true, stopping = true, waiting = true }
 -- If the time between two calls of list() is within this range, a client is assumed to be polling.
 local POLL_GAP_MIN_MS <const>, POLL_GAP_MAX_MS <const> = 100, 1500
+
+---@class myco.workflows.runner
+---@field handle userdata?
+---@field files string[] The configured files that it runs.
+---@field workflows table[] The statuses of its last report.
+---@field blocked_at string? The file and line of Lua code that has blocked it since that report.
+---@field cancel_tick fun()?
+---@field has_exited boolean?
 
 ---@class myco.workflows The object in node.workflows.
 ---@field node myco.node
 ---@field private settings table
 ---@field private connections myco.workflow.connections
 ---@field private runner_module string
----@field private runners { handle: userdata, workflows: table[] }[]
+---@field private runners myco.workflows.runner[]
 ---@field private pending table<integer, fun(message: table)>
 ---@field private last_events table<string, string> The last event that was reported for each workflow.
 ---@field private last_id integer
@@ -105,25 +115,70 @@ function RunnerPool:emit_events(workflows)
   end
 end
 
-local function mark_unresponsive(runner)
+-- Returns the statuses of a runner's active workflows, and of the files that it has not finished loading.
+local function list_active(self, runner)
+  local active <const>, is_loaded <const> = {}, {}
   for _, status in ipairs(runner.workflows) do
-    if status.state == "running" then
-      status.state, status.message = "stalled", "its thread has not responded: look for a blocking call in the "
-        .. "functions and custom connectors of this node's workflows, and restart the node if it does not return"
-      core.warned("workflow", ("%s: stalled: %s"):format(status.name, status.message))
-    end
+    if status.file then is_loaded[status.file] = true end
+    if ACTIVE_STATES[status.state] then active[#active + 1] = status end
+  end
+  for _, file in ipairs(runner.files) do
+    active[#active + 1] = not is_loaded[file] and {
+      name = definition_load.name_of(file), file = file, node = self.node.name, steps = {}, connections = {},
+      records = 0, written = 0, failed = 0, failed_total = 0, bytes = 0,
+    } or nil
+  end
+  return active
+end
+
+local function describe_thread(self, runner)
+  local names <const> = {}
+  for i, status in ipairs(list_active(self, runner)) do names[i] = status.name end
+  return names[1] and "the thread of " .. table.concat(names, ", ") or "a thread without running workflows"
+end
+
+local function describe_silence(runner)
+  local cause <const> = runner.blocked_at and "is blocked by the Lua code at " .. runner.blocked_at
+    or "does not respond, probably because of a blocking call in a connector"
+  return cause .. ". If that code does not return, fix it and restart the process"
+end
+
+-- A stall without a step is one of the whole thread. The runner's next report replaces these statuses.
+local function mark_stalled(self, runner)
+  local now_ms <const>, reason <const> = math.floor(loop.wall_ms()), describe_silence(runner)
+  core.warned("workflow", ("stalled: %s %s"):format(describe_thread(self, runner), reason))
+  for _, status in ipairs(list_active(self, runner)) do
+    if not status.state then table.insert(runner.workflows, status) end
+    status.state, status.message, status.rate = "stalled", "its thread " .. reason, 0
+    status.waiting_for, status.is_opening, status.is_retrying = nil, nil, nil
+    status.stall = status.stall or { since_ms = now_ms }
+    status.since_ms = status.stall.since_ms
   end
 end
 
+-- Counts ticks instead of comparing times, so that a pause of the whole process counts as one tick.
+local function watch_silence(self, runner, silent_ms)
+  if self.is_stopping then return end -- A runner that leaves sends no periodic reports.
+  if silent_ms >= math.max(SILENCE_MS_MIN, self.settings.stalled_after_ms) then return mark_stalled(self, runner) end
+  runner.cancel_tick = loop.after(SILENCE_TICK_MS, function()
+    watch_silence(self, runner, silent_ms + SILENCE_TICK_MS)
+  end)
+end
+
 local function on_message(self, runner, message)
-  if runner.cancel_timer and (not message or message.workflows) then runner.cancel_timer() end
   if message == nil then -- The runner has exited.
+    runner.has_exited = true
     self.running = self.running - 1
     if self.running == 0 and self.on_end then self.on_end() end
   elseif message.workflows then
     self:emit_events(message.workflows)
-    runner.workflows = message.workflows
-    runner.cancel_timer = loop.after(SILENCE_MS_MAX, function() mark_unresponsive(runner) end)
+    runner.workflows, runner.blocked_at = message.workflows, nil
+    if runner.cancel_tick then runner.cancel_tick() end
+    watch_silence(self, runner, 0)
+  elseif message.blocked_at then
+    runner.blocked_at = message.blocked_at
+    core.warned("workflow", ("%s: Lua code has blocked %s for 10 s"):format(
+      runner.blocked_at, describe_thread(self, runner)))
   elseif message.viewer then
     local callback = self.viewers[message.viewer]
     if callback then callback(message.seen) end
@@ -135,7 +190,7 @@ local function on_message(self, runner, message)
 end
 
 local function open_runner(self)
-  local runner = { workflows = {} }
+  local runner = { workflows = {}, files = {} }
   local message, code
   runner.handle, message, code = core.runner(self.node.handle, self.runner_module,
     function(received) on_message(self, runner, received) end)
@@ -157,9 +212,9 @@ function RunnerPool:start()
     core.runner_send(runner.handle, { verb = "configure", stalled_after_ms = self.settings.stalled_after_ms })
   end
   for i, file in ipairs(self.settings.files) do
-    core.runner_send(self.runners[(i - 1) % #self.runners + 1].handle, {
-      verb = "add", file = file, connections = self.connections,
-    })
+    local runner <const> = self.runners[(i - 1) % #self.runners + 1]
+    table.insert(runner.files, file)
+    core.runner_send(runner.handle, { verb = "add", file = file, connections = self.connections })
   end
   if not self.settings.published then return end
   for i, runner in ipairs(self.runners) do
@@ -183,9 +238,12 @@ function RunnerPool:stop(callback)
   if self.running == 0 then return finish_stop() end
   self.on_end = finish_stop
   cancel_timer = loop.after(self.settings.stop_ms, function()
-    core.report(("workflows: %d runners (workflow threads) did not stop within %s; their in-flight records will be "
-      .. "read again at the next start"):format(
-      self.running, text.show_duration(self.settings.stop_ms)))
+    for _, runner in ipairs(self.runners) do
+      if not runner.has_exited then
+        core.report(("workflows: %s did not stop within %s; its in-flight records will be read again at the next start")
+          :format(describe_thread(self, runner), text.show_duration(self.settings.stop_ms)))
+      end
+    end
     finish_stop()
   end)
   for _, runner in ipairs(self.runners) do core.runner_send(runner.handle, { verb = "leave" }) end

@@ -8,6 +8,7 @@
 --              { verb = "hurry" }: a client is polling, so report more often
 --     sends    { workflows = { status, … } }   { id =, answer = } or { id =, message =, code = }
 --              { viewer =, seen = }: a sampled record for a viewer
+--              { blocked_at = }: the file and line of Lua code that has blocked this thread for 10 s
 
 local backlog_gc <const> = require "mycorrizal.connector.backlog_gc"
 local core <const> = require "mycorrizal.core"
@@ -243,7 +244,7 @@ end
 
 return function(handle, send, finish, redirect)
   backlog_gc.use_normal_pause()
-  core.watch_code(require("mycorrizal.workflow.engine.long_steps").on_overdue)
+  core.watch_code(function(location) send { blocked_at = location } end)
   local node <const> = node_module.new(handle, false)
   local self = setmetatable({
     node = node, supervisors = {}, paused = {}, send = send, fast_until_ms = 0, took_ms = 0, redirect = redirect,

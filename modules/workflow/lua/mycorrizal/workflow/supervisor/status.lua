@@ -61,8 +61,7 @@ local function add_stall_state(supervisor, status)
       run.retrier.progress:record_counts(step.name, accepted_count, step.failed, loop.now_ms())
     end
   end
-  local problem <const> = run and run.blocked and run.blocked.until_ms >= loop.now_ms() and run.blocked
-    or run and run.retrier.progress:worst_problem(loop.now_ms(), supervisor.stalled_after_ms)
+  local problem <const> = run and run.retrier.progress:worst_problem(loop.now_ms(), supervisor.stalled_after_ms)
   local message <const> = problem and ("%s: %s"):format(problem.step, problem.reason:match "^[^\n]*")
   if problem and problem.is_stalled then
     if not supervisor.stalled_ms then

@@ -17,6 +17,7 @@
 --     → {id, op = "load", septum, records}                 ← {id, done = true, stored}
 --     → {id, op = "campaign", name}                        ← {id, duty}… until it is cancelled
 --     → {id, op = "lock", name, permits?}                  ← {id, duty} until it is cancelled
+--       either of these, with `heartbeats`                 ← also {id, silence_ms} every second
 --     → {id, op = "transfer", to}                          ← {id, done = true}
 --     → {id, op = "tunnel", to = node id}                  ← {id, open = true}, {id, bytes}… of that node's server
 --     → {id, op = "feed", bytes}                           (for the server at the other end of that tunnel)

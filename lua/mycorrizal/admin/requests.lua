@@ -5,6 +5,7 @@
 local configured <const> = require "mycorrizal.policy.apply_from_config"
 local core <const> = require "mycorrizal.core"
 local files <const> = require "mycorrizal.io.directory"
+local held_roles <const> = require "mycorrizal.admin.held_roles"
 local hints <const> = require "mycorrizal.admin.did_you_mean"
 local intake <const> = require "mycorrizal.util.byte_reader"
 local iterators <const> = require "mycorrizal.util.iterators"
@@ -188,36 +189,7 @@ function M.hand_over(context, request)
   return {}
 end
 
---- Campaigns in an election until the request is cancelled or the client disconnects. Sends {duty} at each change.
-function M.campaign(context, request)
-  if type(request.name) ~= "string" then
-    return nil, "invalid request: the name of the election or lock is missing", "EINVAL"
-  end
-  local options = request.priority and { priority = request.priority } or nil
-  local election <close>, message, code = context.node.nodosum:campaign(request.name, {
-    on_change = function(duty) context.tell({ duty = duty }) end,
-  }, options)
-  if not election then return nil, message, code end
-  task.await(function() return true end)
-end
-
---- Acquires a lock, or one of `permits`, and holds it until the request is cancelled or the client disconnects. Sends
---- {duty} once it is held.
-function M.lock(context, request)
-  if type(request.name) ~= "string" then
-    return nil, "invalid request: the name of the election or lock is missing", "EINVAL"
-  end
-  local lost
-  local held <close>, message, code = context.node.nodosum:semaphore(
-    request.name, request.permits or 1, { on_lost = function() if lost then lost() end end })
-  if not held then return nil, message, code end
-  context.tell({ duty = { name = request.name, held = true, epoch = held.epoch, leader = context.node.name } })
-  task.await(function(callback)
-    lost = callback
-    return held.held
-  end)
-  return nil, ("the lock %s was lost"):format(request.name), "EFENCED"
-end
+M.campaign, M.lock = held_roles.campaign, held_roles.lock
 
 --- Passes bytes between the client and the admin server of another node, until one of them ends it.
 function M.tunnel(context, request)

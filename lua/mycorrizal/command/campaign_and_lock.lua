@@ -1,5 +1,6 @@
 -- pulse campaign and pulse lock: hold a leadership or a lock through the node, optionally while a program runs.
 
+local descendants <const> = require "mycorrizal.io.descendants"
 local platform <const> = require "mycorrizal.io.platform"
 local process <const> = require "mycorrizal.io.process"
 local task <const> = require "mycorrizal.task"
@@ -8,6 +9,7 @@ local tty <const> = require "mycorrizal.io.tty"
 local wait_for_wake <const> = require "mycorrizal.util.wait_for_wake"
 
 local KILL_AFTER <const> = "5s" -- for a program that keeps running after a lost leadership or Ctrl-C
+local POLL_MS <const> = 100
 local SIGNALS <const> = { sigint = 130, sigterm = 143, sighup = 129 }
 
 -- ── Waiting for one of several things ──
@@ -28,12 +30,13 @@ end
 
 local function ask(context, stage, request)
   local _, message, code = context.client:request(request, function(part)
+    if part.silence_ms ~= nil then stage.silence_ms, stage.silent_ms = part.silence_ms, 0 end
     if part.duty then
       stage.duty = part.duty
       wake(stage)
     end
   end)
-  stage.failure = { message or "the node closed the request unexpectedly", code or "ECANCELED" }
+  stage.failure = stage.failure or { message or "the node closed the request unexpectedly", code or "ECANCELED" }
   wake(stage)
 end
 
@@ -65,14 +68,35 @@ end
 
 -- ── While it is held ──
 
+-- Counts ticks, so that a pause of pulse itself is not taken for the node's silence.
+local function watch_node(stage)
+  while not stage.silence_ms or stage.silent_ms < stage.silence_ms do
+    task.sleep(POLL_MS / 1000)
+    stage.silent_ms = stage.silent_ms + POLL_MS
+  end
+  stage.failure = stage.failure or { "the node has not responded for longer than its lease", "ETIMEDOUT" }
+  wake(stage)
+end
+
+-- The program gets the signal first, so that it can stop its children itself. A shell does not do that.
 local function end_program(stage, program, signal)
+  local running = descendants.of { program.pid }
+  local function wait_while(is_running)
+    while is_running() do
+      task.sleep(POLL_MS / 1000)
+      running = descendants.of(running)
+    end
+  end
   program:kill(signal)
   local ended = task.deadline(KILL_AFTER, function()
-    while not program.status do wait_for_wake(stage) end
+    wait_while(function() return not program.status end)
+    descendants.kill(running, signal)
+    wait_while(function() return running[1] end)
     return true
   end)
   if ended then return end
   program:kill("sigkill")
+  descendants.kill(running, "sigkill")
   while not program.status do wait_for_wake(stage) end
 end
 
@@ -82,6 +106,7 @@ local function run_program(stage, argv)
     MYCO_ELECTION = stage.duty.name, MYCO_EPOCH = tostring(stage.duty.epoch), MYCO_NODE = stage.duty.leader,
   }, function() wake(stage) end)
   if not program then return nil, message, code end
+  stage.timers[#stage.timers + 1] = task.spawn(watch_node, stage)
   while not program.status and stage.duty.held and not over(stage) do wait_for_wake(stage) end
   if program.status then return program.status end
   say(stage)
@@ -130,9 +155,10 @@ end
 
 -- Requests the leadership or lock, and then holds it, or runs argv under it.
 local function run(context, request, argv, flags)
-  local stage = { context = context, argv = argv, quiet = argv ~= nil, timers = {} }
+  local stage = { context = context, argv = argv, quiet = argv ~= nil, timers = {}, silent_ms = 0 }
   local stop = watch_signals(stage)
-  task.spawn(ask, context, stage, request)
+  request.heartbeats = argv and true
+  local asking <const> = task.spawn(ask, context, stage, request)
   local status, message, code = stand(stage, flags)
   stop()
   for _, timer in ipairs(stage.timers) do timer:cancel() end
@@ -141,6 +167,7 @@ local function run(context, request, argv, flags)
     context.client:cancel()
     while not stage.failure do wait_for_wake(stage) end
   end
+  asking:cancel() -- A silent node would never end the request.
   if status == "late" then
     return { items = true, missing = ("could not acquire %s within %g s"):format(
       request.name, text.duration_ms(flags.timeout) / 1000) }

@@ -42,8 +42,11 @@ describe("a node whose clock was a year ahead", function()
     cluster:start { "a" }
     helper.wait_until("doctor's finding", 60, is_ahead)
     helper.wait_until("the warning", 60, function() return cluster:log("a"):find "far ahead of the wall clocks" end)
+    -- A new shard takes the latest time of the old ones, which could make the keys of the others expire.
+    assert.matches("run `pulse clock reset`", cluster:pulse("a", "septum", "reshard", "sessions", "--shards", "3").err)
     assert.matches("^set back %d+ shards", pulse("clock", "reset"))
     assert.is_false(is_ahead())
+    pulse("septum", "reshard", "sessions", "--shards", "3")
     assert.matches("^v", pulse("get", "sessions", "k"))
     assert.matches("^set back 0 shards", pulse("clock", "reset"))
   end)

@@ -4,6 +4,7 @@
 #include "consensus/leader/command_submission.h"
 #include "core/backup/backup.h"
 #include "core/common/subsystem.h"
+#include "core/member/adaptive_latency.h"
 #include "core/outbox/outbox.h"
 #include "core/reshard/reshard_internal.h"
 #include "core/serve/direct_reads.h"
@@ -84,6 +85,11 @@ static bool run_copy_step(struct driver_run *run, struct core_replica *replica)
     if (!core_write_buffer_close(replica)) return false;
     if (myco_shard_last_offset(replica->shard) >= reshard->offset_floor) {
         run->needs_restart = true;
+        return false;
+    }
+    /* A new shard takes the latest time of its sources, at which the others' keys could expire. */
+    if (core_shard_needs_clock_reset(replica)) {
+        run->failure_reason = "a shard's time is far ahead: run `pulse clock reset` on every node";
         return false;
     }
     struct core_sender *sender = replica->reshard.sender

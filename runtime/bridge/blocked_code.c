@@ -20,7 +20,7 @@ int myco__lua_watch_code(lua_State *L)
     lua_rawsetp(L, LUA_REGISTRYINDEX, &report_key);
     int rc = myco__watchdog_start(&state->watchdog, MYCO__NO_TIME_LIMIT, state->log);
     if (rc) return luaL_error(L, "cannot start the watchdog thread: %s", strerror(rc));
-    myco__replace_shell_functions(L); /* system() would make the whole process ignore SIGINT. */
+    myco__replace_os_execute(L); /* system() would make the whole process ignore SIGINT. */
     myco__replace_watched_functions(L);
     myco__time_limit_switch(state, L);
     return 0;

@@ -65,8 +65,13 @@ static void replace_library_function(
     lua_pop(L, 1);
 }
 
-void myco__replace_shell_functions(lua_State *L)
+void myco__replace_os_execute(lua_State *L)
 {
     replace_library_function(L, "os", "execute", os_execute);
+}
+
+void myco__replace_shell_functions(lua_State *L)
+{
+    myco__replace_os_execute(L);
     replace_library_function(L, "io", "popen", io_popen);
 }

@@ -53,6 +53,7 @@ enum myco__code_kind myco__code_kind(lua_State *L, lua_Debug *frame);
 void myco__load_library_lua_file(lua_State *L, const char *name);
 /* Makes os.execute() and io.popen() start their commands with no blocked signals. */
 void myco__replace_shell_functions(lua_State *L);
+void myco__replace_os_execute(lua_State *L);
 /* Starts closing every luv handle. Returns the number of handles, requests and nodes that are still
  * open. The state may be closed once that is 0. */
 unsigned myco__state_drain_open_resources(struct myco__lua_state *state);

@@ -17,7 +17,7 @@ end
 
 return {
   kind = "rollout",
-  doc = "Tests a new workflow version on one daemon for a minute. The version is rolled back if it stalls, or if its "
+  doc = "Tests a new workflow version on one daemon for a minute. It is rolled back if a step stalls, or if its "
     .. "rate of failed records is higher than that of the previous version.",
   options = {
     hold_ms = {

@@ -74,6 +74,7 @@ end
 ---@param options table
 ---@return integer status
 function M.run(file, options)
+  run_standalone.watch_code(file)
   local plan <const> = definition_plan.load_or_print_errors(file, options.connections)
   if not plan then return EXIT_INVALID end
   local syncs <const>, note_count = finish_run.list_syncs(plan), 0

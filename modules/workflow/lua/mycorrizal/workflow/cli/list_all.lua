@@ -32,7 +32,7 @@ URGENCY_BY_STATE.stalled = URGENCY_BY_STATE.away + 0.5 -- A fraction, so the oth
 ---@field state string A run's state, or "waiting" (not running anywhere yet), or "away" (its daemon is offline).
 ---@field urgency number The rank of the state, from 1 (done) to 9 (failed).
 ---@field message string? The reason for the state.
----@field stall { step: string, since_ms: integer }? Set while the workflow is stalled.
+---@field stall { step: string?, since_ms: integer }? Set while the workflow is stalled.
 ---@field waiting_for "schedule"|"daemon"|"node"|nil Set while the workflow is waiting.
 ---@field nodes string[] The nodes that run the workflow.
 ---@field daemons string[] The daemons that run the workflow.

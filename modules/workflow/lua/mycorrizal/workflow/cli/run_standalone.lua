@@ -5,6 +5,7 @@ local backlog_gc <const> = require "mycorrizal.connector.backlog_gc"
 local core <const> = require "mycorrizal.core"
 local cron_schedule <const> = require "mycorrizal.workflow.supervisor.cron_schedule"
 local data_directory <const> = require "mycorrizal.workflow.cli.data_directory"
+local definition_load <const> = require "mycorrizal.workflow.definition.load"
 local definition_plan <const> = require "mycorrizal.workflow.definition.plan"
 local directory <const> = require "mycorrizal.io.directory"
 local loop <const> = require "mycorrizal.io.loop"
@@ -187,12 +188,22 @@ local function watch_stop_signals(self)
   return function() task.await(request, false) end
 end
 
+--- Starts to report code that blocks the thread. Call it before loading connectors, which copy the watched functions.
+---@param file string
+function M.watch_code(file)
+  core.watch_code(function(location)
+    print_error(("warn: %s: Lua code has blocked the thread of %s for 10 s. If that code does not return, fix it, and "
+      .. "end the process with two signals, a second apart"):format(location, definition_load.name_of(file)))
+  end)
+end
+
 ---@param file string
 ---@param options table The command-line options.
 ---@return integer status
 ---@return boolean? is_interrupted A signal has stopped the run.
 function M.run(file, options)
   local _ <close> = setmetatable({}, { __close = sighup_reload.handle_sighup({ file, options.config }, print_error) })
+  M.watch_code(file)
   local plan = definition_plan.load_or_print_errors(file, options.connections)
   if not plan then return EXIT_INVALID end
   local data_dir = data_directory.path(plan, options)
@@ -211,10 +222,6 @@ function M.run(file, options)
   end
   release_library_memory()
   local stop_watching <const> = watch_stop_signals(self)
-  core.watch_code(function(location)
-    print_error(("warn: %s: Lua code has blocked the thread of %s for 10 s. If that code does not return, end the "
-      .. "process with two signals, and fix it"):format(location, plan.name))
-  end)
   local status = "failed"
   if find_checkpoints(self) then
     local is_scheduled = plan.schedule and not options.once

@@ -41,7 +41,19 @@ local MIGRATIONS <const> = {
     "drop table _p_old" },
 }
 
-changes.each_engine(BUSTED, "SQL statements in the binary log that mysql-changes reads", function(get_server)
+-- Successive ALTER TABLE statements for a latin1 table whose generated column reads `S`, but not `other`.
+local GENERATED_INPUTS <const> = {
+  { "convert to character set utf8mb4", is_copied = true },
+  { "modify S varchar(20) charset utf8mb4", is_copied = true },
+  { "modify S varchar(9) collate latin1_bin", is_copied = true },
+  { "modify S varchar(20)", old = "character set utf8mb4", is_copied = true },
+  { "default charset = utf8mb4", "modify S varchar(20)", is_copied = true },
+  { "modify S varchar(20), charset utf8mb4", is_copied = true },
+  { "modify other text charset utf8mb4", "add n int", "modify S varchar(20)" },
+  { "modify S varchar(20) collate utf8mb4_bin", old = "character set utf8mb4 collate utf8mb4_bin" },
+}
+
+changes.each_engine(BUSTED, "SQL statements in the binary log that mysql-changes reads", function(get_server, engine)
   local server, source
 
   local function start(sql, options)
@@ -74,6 +86,26 @@ changes.each_engine(BUSTED, "SQL statements in the binary log that mysql-changes
       end
     end)
 
+    it("trigger a copy only if they change how a generated column reads its input, read " .. timing, function()
+      local tables <const>, expected <const> = {}, {}
+      for i, case in ipairs(GENERATED_INPUTS) do
+        tables[i] = ([[create table g%d (id int primary key, S varchar(9) %s, other varchar(9),
+          g varchar(99) as (concat(hex(S), S = 'A')) stored) charset latin1;
+          insert into g%d (id, S) values (1, _utf8mb4 x'c3a9'), (2, 'a')]]):format(i, case.old or "", i)
+      end
+      start(table.concat(tables, "; "))
+      for i, case in ipairs(GENERATED_INPUTS) do
+        for _, clauses in ipairs(case) do
+          if not is_late then assert(source:run()) end
+          server:ask(("alter table g%d %s"):format(i, clauses))
+        end
+        expected[#expected + 1] = case.is_copied and "g" .. i or nil
+      end
+      assert(source:run())
+      for i in ipairs(GENERATED_INPUTS) do assert.equal("", source.replica:differences(server, "g" .. i)) end
+      assert.equal(table.concat(expected, " "), copied_tables())
+    end)
+
     for title, migration in pairs(MIGRATIONS) do
       it(("trigger only the necessary table copies (%s, read %s)"):format(title, timing), function()
         start(SCHEMA)
@@ -89,6 +121,15 @@ changes.each_engine(BUSTED, "SQL statements in the binary log that mysql-changes
       end)
     end
   end
+
+  it("make a copy replace all rows if they change the input of a generated key", function()
+    start(SCHEMA)
+    if engine == "mariadb" then return end -- It has no generated primary keys.
+    server:ask [[create table g (s varchar(9) charset latin1, id varchar(40) as (hex(s)) stored primary key);
+      insert into g (s) values (_utf8mb4 x'c3a9'); alter table g modify s varchar(9) charset utf8mb4]]
+    assert(source:run())
+    assert.equal("", source.replica:differences(server, "g"))
+  end)
 
   it("trigger a new table copy if they add a primary key, and the table's earlier changes are skipped", function()
     start "create table t (a int); insert into t values (1)"

@@ -212,6 +212,11 @@ function M.parse(tokens, database, settings, find_definition)
   }
   if tokens:accept "wait" then tokens:read_name() else tokens:accept "nowait" end
   for _, clause in ipairs(tokens:split_clauses()) do parse_clause(clause, alteration, actions, database, settings) end
+  local collations <const> = not alteration.converts_text and old and old.collations and merge_tables(old.collations)
+  for name in pairs(collations or {}) do
+    if M.may_be_among(name:lower(), alteration.redefined) then collations[name] = nil end
+  end
+  alteration.definition.collations = collations or nil
   -- An added column also counts as filled if another clause sets a default, or drops an older column of that name.
   for _, name in ipairs(alteration.added) do
     local is_reused <const> = M.may_be_among(name, alteration.dropped)

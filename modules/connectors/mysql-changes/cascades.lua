@@ -70,7 +70,11 @@ local function find_column(tbl, name)
   end
 end
 
-local function feeds_generated_column(tbl, names)
+--- Returns whether a generated column may read one of these columns, whose names are in lower case.
+---@param tbl connectors.binlog.table
+---@param names string[]
+---@return boolean
+function M.feeds_generated_column(tbl, names)
   for expression in tbl.definition:lower():gmatch " generated always as ([^\n]*)" do
     for _, name in ipairs(names) do
       if expression:find(name:gsub("`", "``") .. "`", 1, true) then return true end
@@ -111,7 +115,7 @@ local function find_obstacle(handle, key, removes_rows)
   if copy and not copy.rows or copy_states.awaits_copy(handle, key.child, true) then
     return key.child .. " is outdated in the destinations"
   end
-  if not removes_rows and feeds_generated_column(tbl, key.columns) then
+  if not removes_rows and M.feeds_generated_column(tbl, key.columns) then
     return ("a generated column of %s depends on the foreign key"):format(key.child)
   end
   return select(2, describe_columns(handle, tbl, key.columns, true))

@@ -5,6 +5,7 @@
 local catalog <const> = require "connectors.mysql-changes.catalog"
 local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local gtid <const> = require "connectors.mysql-changes.gtid"
+local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local server_status <const> = require "connectors.mysql-changes.server_status"
 local table_definition <const> = require "connectors.mysql-changes.table_definition"
 
@@ -67,12 +68,12 @@ end
 
 --- Records the definition that the catalog has now.
 ---@param handle connectors.binlog.handle
----@param name connectors.binlog.name
+---@param name connectors.binlog.name|connectors.binlog.table
 ---@param create_sql string? The table's SHOW CREATE TABLE, if the caller has read it.
 function M.read(handle, name, create_sql)
   local full_name <const> = catalog.full_name(name)
   local sql <const> = create_sql or catalog.show_create_table(handle.control, name)
-  local definition <const> = table_definition.parse(sql, name.database)
+  local definition <const> = merge_tables(table_definition.parse(sql, name.database), { collations = name.collations })
   local current <const>, newest <const> = find_versions(handle, full_name)
   local is_pending <const> = newest and not gtid.contains(delivered_gtids(handle), gtid.parse(newest.gtid))
   local latest <const> = is_pending and newest or current

@@ -80,6 +80,16 @@ local function reuses_lost_column(action, history)
   return false
 end
 
+-- A new character set or collation preserves a column's text, but not the results of length() or a comparison.
+local function recomputes_generated_column(action, old, tbl)
+  local old_collations <const>, names <const> = old and old.collations or {}, {}
+  for name, collation in pairs(tbl.collations) do
+    local is_affected <const> = action.converts_text or alter_parser.may_be_among(name:lower(), action.redefined)
+    if is_affected and collation ~= old_collations[name] then names[#names + 1] = name:lower() end
+  end
+  return cascades.feeds_generated_column(tbl, names)
+end
+
 function TABLE_ACTIONS.alter(handle, action, name, history, old)
   if not history then
     return positions.schedule_copy(handle.copies, name, { mode = "refresh", reason = "the table is new" })
@@ -87,7 +97,8 @@ function TABLE_ACTIONS.alter(handle, action, name, history, old)
   local tbl <const>, copy <const> = handle.tables[name], positions.find_copy(handle.copies, name)
   local keys <const>, is_keyless <const> = history.keys or {}, not (tbl and tbl.description.key[1])
   if action.is_repair and tbl and tbl.definition:find "\n%) ENGINE=InnoDB" then return end
-  if action.replaces_rows or has_any_in_set(action.changed, keys) or has_any_in_set(action.dropped, keys) then
+  if action.replaces_rows or has_any_in_set(action.changed, keys) or has_any_in_set(action.dropped, keys)
+    or tbl and recomputes_generated_column(action, old, tbl) then -- The generated column may be part of the key.
     recopies.schedule(handle, name, { mode = "replace", reason = "a statement may have changed its rows or its key" })
   elseif action.drops_constraint and not old and not handle.server.logs_cascades then
     recopies.schedule(handle, name, { mode = "replace", reason = "a foreign key with unknown actions was dropped" })
@@ -122,7 +133,7 @@ local function update_children(handle, action, parent)
     end
     if is_child then
       definition_history.derive(handle, name,
-        is_exact and action.to and { columns = definition.columns, foreign_keys = keys } or nil)
+        is_exact and action.to and merge_tables(definition, { foreign_keys = keys }) or nil)
       if handle.tables[name] then definition_history.read(handle, handle.tables[name]) end
     end
   end

@@ -16,6 +16,7 @@ local M <const> = {}
 ---@class connectors.binlog.definition Definitions are shared, so they are immutable.
 ---@field columns table<string, string> The results of M.parse_column(), by the column's name in lower case.
 ---@field foreign_keys connectors.binlog.foreign_key[]
+---@field collations table<string, string>? From the catalog. A statement that redefines a column removes its entry.
 ---@field is_dropped boolean? No table has this name.
 
 ---@type connectors.binlog.definition

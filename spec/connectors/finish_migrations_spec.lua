@@ -138,6 +138,15 @@ describe("replication that continues after `workflow finish` has added indexes a
     assert.matches("column n: .*inserts fail", (sync:run(0, "finish")))
   end)
 
+  it("does not duplicate rows in SQLite after a timestamp in the key gains a time zone", function()
+    local sync <close>, from = new_sync("sqlite",
+      "create table t (at timestamp primary key, n int); insert into t values ('2026-01-01 10:00', 1)")
+    from:ask "set timezone = 'UTC'; alter table t alter at type timestamptz; update t set n = 2"
+    sync:run(0, "run", "--once")
+    assert.equal("2026-01-01T10:00:00Z|2\n",
+      helper.run_program { "sqlite3", sync.folder .. "/copy.db", "select * from t" }.out)
+  end)
+
   it("widens a primary key and its sequence from integer to bigint when the source does", function()
     local sync <close>, from, to = new_sync "postgres"
     from:ask [[alter table t alter id type bigint; alter sequence t_id_seq as bigint restart 5000000000;

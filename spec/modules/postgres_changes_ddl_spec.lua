@@ -127,6 +127,28 @@ describe("postgres-changes after DDL", function()
       assert.same({ "new", "new" }, { rows[1].name, rows[2].name })
     end)
 
+    it("copies the table again if a new type prints the same stored bytes as another value", function()
+      server:ask "alter table t add i int, add c cidr; update t set i = -1, c = '10.0.0.1/32'"
+      assert_equal_after_run { columns = "add" }
+      for _, change in ipairs { "i type oid", "c type inet" } do
+        server:ask("alter table t alter " .. change)
+        assert_stops "was altered"
+        assert.equal(2, #assert(source:run { columns = "add" }))
+      end
+    end)
+
+    it("does not copy the table again after type changes that preserve all values", function()
+      server:ask "create domain label as text; alter table t add v varchar(5), add b bit(2), add at timestamp"
+      assert(source:run { columns = "add" })
+      for _, change in ipairs {
+        "v type varchar(9)", "v type text", "v type label", "v type varchar", "n type numeric(9, 2)", "b type varbit",
+        "at type timestamptz",
+      } do
+        server:ask("set timezone = 'UTC'; alter table t alter " .. change)
+        assert.same({}, source:run { columns = "add" }, change)
+      end
+    end)
+
     it("does not copy the table again after statements that change no rows", function()
       server:ask "alter table t add s text; alter table t alter name set not null; create index on t (n)"
       assert.same({}, source:run { columns = "add" })

@@ -11,6 +11,7 @@ local M <const> = {}
 ---@field number integer The attribute number, which a rename does not change.
 ---@field version string The ID of the transaction that last altered the column.
 ---@field default string? The OID of the default expression, which ALTER COLUMN TYPE replaces.
+---@field output string? The function that prints the column's type. Definitions that version 0.4.0 stored lack it.
 ---@field types table<string, string>? The version of each enum label and composite type within the column's type.
 ---@field is_filled boolean? Rows that are older than the column have its default value.
 ---@field is_gone boolean? The column was dropped or renamed, but destinations may still have it.
@@ -88,6 +89,7 @@ select json_strip_nulls(json_build_object('oid', c.oid::int8, 'sql', w.sql, 'nam
   'last_dropped', (select coalesce(max(attnum), 0) from pg_attribute where attrelid = c.oid and attisdropped),
   'columns', (select coalesce(json_object_agg(a.attname, json_build_object('number', a.attnum,
       'version', a.xmin::text, 'default', (select oid from pg_attrdef where adrelid = c.oid and adnum = a.attnum),
+      'output', (select proname from pg_type y join pg_proc f on f.oid = y.typoutput where y.oid = a.atttypid),
       'types', case when a.atttypid >= 16384 then (]] .. TYPE_VERSIONS_SQL .. [[) end,
       'is_filled', nullif(a.atthasmissing or c.relkind = 'p' and exists (select from tree t join pg_attribute p
         on p.attrelid = t.oid and p.attname = a.attname where t.root = c.oid and p.atthasmissing), false))), '{}')
@@ -105,6 +107,11 @@ select json_strip_nulls(json_build_object('oid', c.oid::int8, 'sql', w.sql, 'nam
 from wanted w join pg_class c on c.oid = w.oid join pg_namespace n on n.oid = c.relnamespace]]
 
 local TRUNCATED_REASON <const> = "was truncated or rewritten"
+
+-- Output functions that print the same stored bytes as equal values. A timestamp's bytes are reused only in UTC.
+local EQUIVALENT_OUTPUT <const> = {
+  varcharout = "textout", bpcharout = "textout", varbit_out = "bit_out", timestamptz_out = "timestamp_out",
+}
 
 local COLUMN_IS_PUBLISHED_SQL <const> = [[and not exists (select from pg_publication p join pg_publication_rel r
   on r.prpubid = p.oid where p.pubname = %s and r.prrelid = c.oid and a.attnum <> all (r.prattrs::int2[]))]]
@@ -246,7 +253,7 @@ function M.column_name(schema, number)
   end
 end
 
-local function column_difference(table_name, name, old_schema, current, is_rewritten)
+local function column_difference(table_name, name, old_schema, current, is_rewritten, is_key)
   local old_column, new_column = old_schema.columns[name], current.columns[name]
   if old_schema.omitted and old_schema.omitted[name] then
     return ("earlier records omitted the column %s.%s"):format(table_name, name)
@@ -265,6 +272,13 @@ local function column_difference(table_name, name, old_schema, current, is_rewri
       return ("the type of column %s.%s was altered, which can change its values"):format(table_name, name)
     end
   end
+  -- ALTER COLUMN TYPE can reuse the stored bytes without a rewrite, which turns the integer -1 into the oid 4294967295.
+  local old_output <const>, new_output <const> = old_column.output or new_column.output, new_column.output
+  -- A destination that stores timestamps as text cannot find a row by one that has gained or lost its zone.
+  if (is_key or current.key == "") and (old_output == "timestamp_out") ~= (new_output == "timestamp_out")
+    or (EQUIVALENT_OUTPUT[old_output] or old_output) ~= (EQUIVALENT_OUTPUT[new_output] or new_output) then
+    return ("column %s.%s was altered to another type, which can change its values"):format(table_name, name)
+  end
   -- VACUUM FULL also changes a column's version when it writes the default into old rows. No value changes then.
   local is_default_backfill = old_column.is_filled and old_column.default and old_column.default == new_column.default
   return is_rewritten and old_column.version ~= new_column.version and not is_default_backfill
@@ -277,10 +291,10 @@ local function compare_columns(name, old_schema, current, is_ignored, difference
     local column_number = current.columns[column].number
     local old_name = M.column_name(old_schema, column_number)
     local is_rename = old_name ~= nil and old_name ~= column
+    local is_key = (" %s "):format(current.key):find((" %d "):format(column_number), 1, true) ~= nil
     local reason = is_rename and ("column %s.%s was renamed to %s"):format(name, old_name, column)
-      or not is_ignored(column) and column_difference(name, column, old_schema, current, is_rewritten)
+      or not is_ignored(column) and column_difference(name, column, old_schema, current, is_rewritten, is_key)
     if reason then
-      local is_key = (" %s "):format(current.key):find((" %d "):format(column_number), 1, true) ~= nil
       table.insert(differences, { option = "columns", reason = reason, is_rename = is_rename, must_empty = is_key })
     end
   end

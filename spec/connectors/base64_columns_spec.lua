@@ -82,3 +82,47 @@ describe("binary values that pass through an exec step", function()
     check_mixed(step, ask, "blob", "x'ff'")
   end)
 end)
+
+describe("text that is written to a binary column", function()
+  local folder
+
+  before_each(function() folder = helper.new_folder() end)
+  after_each(function() helper.remove(folder) end)
+
+  -- Loads a file, and returns the names of the columns that the workflow warns of.
+  local function load(name, content, steps)
+    helper.remove(folder .. "/flow.myco")
+    helper.write(folder .. "/" .. name, content)
+    local _, log <const> = workflow.succeed(folder, ("{ 'file', path = %q }, %s"):format(name, steps))
+    local columns <const> = {}
+    for column in log:gmatch "column (%S+) of table %S+ is binary" do columns[#columns + 1] = column end
+    return table.concat(columns, " ")
+  end
+
+  local CSV <const> = "id,a,b,c\n1,\\x00fF,AP8=,\\xyz\n2,\\x,,\\x0\n"
+
+  it("is decoded if it is PostgreSQL's hex format in a CSV file, and is otherwise stored as it is", function()
+    if postgres.why_not() then return pending(postgres.why_not()) end
+    local server <close> = postgres.start()
+    local step <const> = ("{ 'postgres', url = %q, table = 't' }"):format(server.url)
+    local function take_rows() return server:ask "select a, b, c from t order by id; truncate t" end
+    server:ask "create table t (id int, a bytea, b bytea, c bytea)"
+    assert.equal("b", load("t.csv", CSV, step))
+    assert.equal("\\x00ff|\\x4150383d|\\x5c78797a\n\\x||\\x5c7830", take_rows())
+    assert.equal("b", load("t.csv", CSV, "function(row) row.id = 1 return row end, " .. step))
+    server:ask "truncate t"
+    assert.equal("a b", load("t.jsonl", '{"id":1,"a":"\\\\x00","b":"AP8=","c":"a b"}\n', step))
+    assert.equal("\\x5c783030|\\x4150383d|\\x612062", take_rows())
+    helper.remove(folder .. "/flow.myco")
+    workflow.succeed(folder, ("{ 'postgres', url = %q, key = 'id', query = %q }, %s"):format(server.url,
+      [[select 1 id, '\x5c783030'::bytea a, '\x00'::text b]], step))
+    assert.equal("\\x5c783030|\\x5c783030|", take_rows())
+  end)
+
+  it("causes a warning if it looks encoded, in a SQLite column that is declared as a blob", function()
+    assert.equal(0,
+      helper.run_program { "sqlite3", folder .. "/copy.db", "create table t (id, a blob, b blob, c)" }.status)
+    assert.equal("a b",
+      load("t.csv", "id,a,b,c\n1,\\x00ff,AP8=,AP8=\n", "{ 'sqlite', path = 'copy.db', table = 't' }"))
+  end)
+end)

@@ -116,9 +116,10 @@ struct myco_slice ka_table_name_from_header(const rd_kafka_message_t *message)
 static void put_message(
     struct rec_batch *batch, const struct field_names *names, const rd_kafka_message_t *message)
 {
-    if (message->key)
-        put_bytes(
-            batch, names->key, (struct myco_slice){message->key, message->key_len}, REC_UNTYPED);
+    /* A binary key can begin with \x by chance, and a bytea column would decode untyped text. */
+    struct myco_slice key = {message->key, message->key_len};
+    bool looks_hex = key.size >= 2 && memcmp(key.data, "\\x", 2) == 0;
+    if (key.data) put_bytes(batch, names->key, key, looks_hex ? 0 : REC_UNTYPED);
     if (message->payload) {
         put_bytes(batch, names->value, (struct myco_slice){message->payload, message->len}, 0);
         return;

@@ -1,6 +1,7 @@
 /* Encodes a value in PostgreSQL's COPY text format for a column of a known type. The server
  * silently alters some values: it rounds 1.005 for numeric(8,2), drops a timestamp's zone, and
  * reads 01/02/2026 according to its settings. This file rejects such values. */
+#include <ctype.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -328,6 +329,16 @@ static void write_array(struct myco_buf *out, struct myco_slice list)
     }
 }
 
+/* Returns whether the text is in bytea's hex format, as in a CSV file that COPY has written. */
+static bool is_hex_format(struct myco_slice text)
+{
+    const uint8_t *chars = text.data;
+    if (text.size < 2 || text.size % 2 || memcmp(chars, "\\x", 2) != 0) return false;
+    for (size_t i = 2; i < text.size; i++)
+        if (!isxdigit(chars[i])) return false;
+    return true;
+}
+
 static enum rows_write_result write_value(struct myco_buf *out, struct rec_batch *batch,
     const struct rec_cell *cell, const struct rows_column *column, struct myco_buf *reason)
 {
@@ -361,6 +372,7 @@ static enum rows_write_result write_value(struct myco_buf *out, struct rec_batch
         if (!is_valid_calendar_date(text, reason)) return ROWS_REJECTED;
         break;
     case PG_BYTES:
+        if (cell->type == REC_STRING && cell->flags & REC_UNTYPED && is_hex_format(text)) break;
         myco_buf_bytes(out, "\\\\x", 3);
         rec_write_hex(out, text);
         return ROWS_WRITTEN;

@@ -127,13 +127,15 @@ int myco__batch_types(lua_State *L)
     return 1;
 }
 
-/* column_types(field, set): adds the field's types that JSON lacks, and "text" for a string. */
+/* column_types(field, set): adds the field's types that JSON lacks, and "text" for a string.
+ * Returns whether the first string is from a format without types. */
 int myco__batch_column_types(lua_State *L)
 {
     struct rec_batch *batch = &myco__check_record_batch(L, 1)->batch;
     struct myco_err err = {0};
     struct rec_field_ref ref;
     const char *names[REC_UNCHANGED + 1] = {0};
+    bool is_untyped = false;
     luaL_checktype(L, 3, LUA_TTABLE);
     lua_settop(L, 3);
     if (rec_ref_init(&ref, batch->keys, myco__check_slice(L, 2), &err))
@@ -146,12 +148,14 @@ int myco__batch_column_types(lua_State *L)
         if (cell && names[cell->type]) continue;
         struct rec_cell value = cell ? *cell : rec_ref_value(&ref, batch, row);
         if (names[value.type]) continue;
+        if (value.type == REC_STRING) is_untyped = value.flags & REC_UNTYPED;
         names[value.type] = value.type == REC_STRING ? "text" : rec_extra_type_name(batch, &value);
     }
     rec_ref_free(&ref);
     for (int type = 0; type < REC_MAP; type++)
         if (names[type]) record_set_boolean(L, names[type], true);
-    return 0;
+    lua_pushboolean(L, is_untyped);
+    return 1;
 }
 
 static int apply_to_batch(lua_State *L, void (*function)(struct rec_batch *batch))

@@ -125,6 +125,33 @@ local function examine_columns(handle, adapter, batch)
   return has_found
 end
 
+-- Returns whether one value is in PostgreSQL's hex format, or all of them are base64.
+local function may_be_encoded(values, is_hex_decoded)
+  local is_base64 = nil
+  for _, value in pairs(values) do
+    if value and not is_hex_decoded and value:find "^\\x%x*$" then return true end
+    if value and value ~= "" and is_base64 ~= false then is_base64 = base64.decode((value:gsub("\n", ""))) ~= nil end
+  end
+  return is_base64
+end
+
+--- Logs one warning for each binary column that receives text which looks like encoded bytes.
+---@param adapter myco.table_adapter
+---@param batch myco.record.batch
+function M.warn_of_encoded_text(adapter, batch)
+  for _, column in ipairs(adapter.target.origin and {} or adapter.target.columns) do
+    local is_binary <const> = column.kind == "bytes" or column.kind == "blob" and (column.declared or ""):find "blob"
+    local types <const> = is_binary and column.name ~= "" and not column.is_reported and {}
+    local is_hex_decoded <const> = types and batch:column_types(column.name, types) and column.base == "bytea"
+    if types and types.text and may_be_encoded(batch:column(column.name), is_hex_decoded) then
+      column.is_reported = true
+      described_table.warn_once(adapter, ("column %s of table %s is binary, but receives text that looks like base64 "
+        .. "or hex, and stores it as it is. If the text is encoded, decode it in a Python step, or decode the stored "
+        .. "values with SQL"):format(column.name, adapter.target.table))
+    end
+  end
+end
+
 --- Returns the function `find_base64` of a destination's table adapters, or nil if its bytes were never encoded.
 ---@param handle myco.sql_writer.handle
 ---@return (fun(adapter: myco.table_adapter, batch: myco.record.batch): boolean?, string?, string?)?

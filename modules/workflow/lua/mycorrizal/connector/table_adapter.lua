@@ -5,6 +5,7 @@
 --     add     The column is added or widened.
 --     ignore  A field without a column is omitted.
 
+local base64_columns <const> = require "mycorrizal.connector.base64_columns"
 local casts <const> = require "mycorrizal.connector.casts"
 local described_table <const> = require "mycorrizal.connector.described_table"
 local find_named <const> = require "mycorrizal.connector.find_named"
@@ -20,7 +21,7 @@ local ALTERS_PER_BATCH_MAX <const> = 100 -- the maximum number of times that a t
 ---@field key? string[]
 ---@field columns { name: string, kind: string, size: integer?, key: boolean?, empty: string?,
 ---not_null: boolean?, is_required: boolean?, is_counter: boolean?,
----is_computed: boolean?, declared: string?, default: string?,
+---is_computed: boolean?, declared: string?, default: string?, is_reported: boolean?,
 ---base: string?, removes_nul: boolean?, is_microseconds: boolean?, parses_json: boolean?, is_base64: boolean? }[]
 ---@field keys string[]?
 ---@field id string? the ID by which the `parents` of other tables refer to this table
@@ -315,6 +316,7 @@ local function has_only_truncates(self, batch, ...)
 end
 
 local function choose_encodings(self, batch)
+  base64_columns.warn_of_encoded_text(self, batch)
   if not self.find_base64 then return true end
   local has_found <const>, message, code = self.find_base64(self, batch)
   if has_found == nil then return nil, message, code end

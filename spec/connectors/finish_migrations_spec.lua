@@ -138,6 +138,16 @@ describe("replication that continues after `workflow finish` has added indexes a
     assert.matches("column n: .*inserts fail", (sync:run(0, "finish")))
   end)
 
+  it("names a remedy that works if a text column cannot be converted to the source's new type", function()
+    local sync <close>, from, to = new_sync("postgres",
+      "create table t (id int primary key, j text not null, a int unique); insert into t values (1, 'abc', 1)")
+    from:ask "alter table t alter j type jsonb using to_jsonb(j), alter a type int[] using array[a]"
+    for sql in sync:run(1, "finish"):gmatch "run `(alter table [^`]*)`" do to:ask(sql) end
+    sync:run(0, "resync", "public.t")
+    sync:finish(0)
+    assert.equal('"abc"|{1}', to:ask "select j, a from t")
+  end)
+
   it("does not duplicate rows in SQLite after a timestamp in the key gains a time zone", function()
     local sync <close>, from = new_sync("sqlite",
       "create table t (at timestamp primary key, n int); insert into t values ('2026-01-01 10:00', 1)")

@@ -59,6 +59,10 @@ local function plan_type(plan, pair, wanted, alter_sql)
   if not plan.is_same_engine and RELAXED_TYPES[wanted.type:match "^%a+"] == wanted.target.type then
     statement.fallback = ("column %s remains %s, because %s cannot store some of its values"):format(
       wanted.source.name, wanted.target.type, wanted.type)
+  elseif wanted.target.type == "text" and (wanted.type:find "^jsonb?$" or wanted.type:find "%[%]") then
+    local name <const> = quote_name(wanted.source.name)
+    statement.remedy = (". If the column's type has changed in the source, run `alter table %s drop %s, add %s %s` in "
+      .. "the destination, and then `mycorrizal workflow resync`"):format(pair.target.id, name, name, wanted.type)
   end
   return keeps_default
 end

@@ -32,6 +32,7 @@ local IS_TEXT <const> = { text = true, enum = true }
 ---@field sql string
 ---@field violation string? The statement is a query, and a result row means this failure.
 ---@field fallback string? If the statement fails, this is only noted.
+---@field remedy string? The end of the error message.
 
 --- What a column of the destination should be. The fields are in the destination's SQL.
 ---@class myco.finish.wanted_column

@@ -45,7 +45,7 @@ local function apply(plan, session, options)
     if message and statement.fallback then
       table.insert(plan.notes, { table = statement.table, kind = "type", message = statement.fallback })
     elseif message then
-      options.report(merge_tables(event, { event = "failed", message = message }))
+      options.report(merge_tables(event, { event = "failed", message = message .. (statement.remedy or "") }))
     end
   end
   for _, note in ipairs(notes.arrange(plan.notes, options.combines_notes)) do

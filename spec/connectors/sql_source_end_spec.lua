@@ -1,4 +1,5 @@
 -- Without a polling column (`by`), a run of a SQL source ends at the highest key that existed when the run began.
+-- It reads every row up to that key, or fails.
 
 local common <const> = require "mycorrizal.workflow.conformance.common"
 local created <const> = require "spec.support.created_tables"
@@ -9,6 +10,12 @@ local postgres <const> = require "spec.support.postgres"
 describe("a SQL source without a polling column (`by`)", function()
   if postgres.why_not() or mysql.why_not() then return pending(postgres.why_not() or mysql.why_not()) end
   local server, maria, databases
+  local sources <const> = {}
+
+  local function source_of(kind)
+    sources[kind] = sources[kind] or assert(module.declaration("connectors", kind)).source
+    return sources[kind]
+  end
 
   setup(function()
     server, maria = postgres.start(), mysql.start()
@@ -23,16 +30,16 @@ describe("a SQL source without a polling column (`by`)", function()
   -- Returns the values of the column n, and the last position. Calls `between` after each batch.
   local function run(kind, options, position, between)
     options.url, options.path = databases[kind].url, kind == "sqlite" and databases.folder .. "/copy.db" or nil
-    local place <const> = { side = assert(module.declaration("connectors", kind)).source, options = options }
+    local place <const> = { side = source_of(kind), options = options }
     local context <const> =
       common.new_context(place, { once = true, batch_size = 16384, positions = { rows = position } })
     local handle <const> = assert(place.side.open(common.options(place), context))
     local _ <close> = setmetatable({}, { __close = function() place.side.close(handle) end })
     local values <const> = {}
-    for _ = 1, 20 do
+    for _ = 1, 200 do
       local batch <const>, message, at = place.side.read(handle)
       if not batch then
-        assert.is_nil(message)
+        if message then error(message, 0) end
         return values, position
       end
       for row in batch:rows() do values[#values + 1] = row.n end
@@ -71,7 +78,83 @@ describe("a SQL source without a polling column (`by`)", function()
     end
   end
 
-  it("runs a PostgreSQL query once to find its highest key, and then once per page", function()
+  -- Creates a table of 600 rows that need several pages. `id` is an expression of the row's number n.
+  local function fill(kind, name, constraint, id)
+    databases[kind]:ask(([[create table %s (id int, n int, note text%s); insert into %s
+      with recursive s(n) as (select 1 union all select n + 1 from s where n < 600) select %s, n, '%s' from s]])
+      :format(name, constraint, name, id, ("x"):rep(100)))
+  end
+
+  -- Calls `fn` while a function of a source's driver is replaced by `wrapper`, which also receives the original.
+  local function with_driver(kind, name, wrapper, fn)
+    local driver <const> = source_of(kind).driver
+    local original <const> = driver[name]
+    local _ <close> = setmetatable({}, { __close = function() driver[name] = original end })
+    driver[name] = function(...) return wrapper(original, ...) end
+    fn()
+  end
+
+  for _, kind in ipairs { "postgres", "mysql", "sqlite" } do
+    it(("does not skip rows that share a key in %s"):format(kind), function()
+      fill(kind, "shared", ", unique (id, n)", "case when n < 10 then n else 10 end")
+      for _, options in ipairs { { table = "shared" }, { query = "select * from shared" } } do
+        options.key = { "id" }
+        if kind == "postgres" then
+          assert.equal(600, #run(kind, options))
+        else
+          assert.error_matches(function() run(kind, options) end, "several rows have the same value in id")
+        end
+      end
+      assert.equal(3, #run(kind, { query = "select 1 as id, n from shared where n <= 3", key = { "id" } }))
+    end)
+
+    it(("does not count the rows of a key in %s if an index makes it unique"):format(kind), function()
+      fill(kind, "indexed", ", primary key (n), unique (id)", "-n")
+      with_driver(kind, "rows_with", function() error "the source counts rows" end, function()
+        for _, key in ipairs { false, { "id" }, { "note", "id" } } do
+          assert.equal(600, #run(kind, { table = "indexed", key = key or nil }))
+        end
+      end)
+    end)
+
+    it(("fails if %s compares a key differently than it sorts it"):format(kind), function()
+      fill(kind, "misread", ", primary key (id)", "n")
+      for _, misread in ipairs { "0", "1000" } do
+        with_driver(kind, "page", function(page, handle, after, ...)
+          return page(handle, after and { misread }, ...)
+        end, function()
+          assert.error_matches(function() run(kind, { query = "select * from misread", key = { "id" } }) end,
+            "cannot read the rows in the order of id")
+        end)
+      end
+    end)
+  end
+
+  it("reads all rows of a PostgreSQL table whose child tables have the same keys", function()
+    fill("postgres", "parent", ", primary key (id)", "n")
+    for child = 1, 6 do
+      databases.postgres:ask(([[create table child%d (primary key (id)) inherits (parent);
+        insert into child%d select id, n + 600 * %d, note from only parent]]):format(child, child, child))
+    end
+    local values <const> = run("postgres", { table = "parent" })
+    table.sort(values)
+    for n = 1, 4200 do assert.equal(n, values[n]) end
+    assert.equal(4200, #values)
+  end)
+
+  it("fails if more PostgreSQL rows share a key than fit into a page", function()
+    local options <const> = { query = "select 1 as id, n from generate_series(1, 50001) n", key = { "id" } }
+    assert.error_matches(function() run("postgres", options) end, "several rows have the same value in id")
+  end)
+
+  it("finishes if the spelling of the highest key differs between queries", function()
+    databases.sqlite:ask "create table words (w text collate nocase primary key, n); insert into words values ('a', 1)"
+    with_driver("sqlite", "highest", function() return { "'A'" } end, function()
+      assert.same({ 1 }, (run("sqlite", { table = "words" })))
+    end)
+  end)
+
+  it("runs a PostgreSQL query once to find its highest key, and then twice per page", function()
     -- Advisory locks count the evaluations, because a read-only session cannot write.
     databases.postgres:ask [[create function counted() returns table (n int) language plpgsql as $$ begin
       perform set_config('spec.count', (coalesce(current_setting('spec.count', true), '0')::int + 1)::text, false);
@@ -81,6 +164,6 @@ describe("a SQL source without a polling column (`by`)", function()
     run("postgres", { query = "select * from counted()", key = { "n" } }, nil, function()
       count = databases.postgres:ask "select count(*) from pg_locks where locktype = 'advisory'"
     end)
-    assert.equal("3", count) -- One more evaluation checks the key for NULL.
+    assert.equal("4", count) -- One more evaluation checks the key for NULL.
   end)
 end)

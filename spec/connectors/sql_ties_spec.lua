@@ -1,9 +1,11 @@
 -- A SQL source that polls by a column with duplicate values must not lose a row silently. It either reads the rows with
--- the last value again, or fails.
+-- the last value again, or fails. Neither may it lose rows whose keys tie only when MySQL sorts them.
 
+local changes <const> = require "spec.support.mysql_changes"
 local helper <const> = require "spec.support.helper"
 local mysql <const> = require "spec.support.mysql"
 local postgres <const> = require "spec.support.postgres"
+local source_driver <const> = require "spec.support.source_driver"
 local workflow <const> = require "spec.support.workflow_once"
 
 local ROUNDS <const> = 10
@@ -130,5 +132,87 @@ describe("a SQL source that polls by a column with duplicate values", function()
     local server <const> = mysql.start()
     finally(function() server:stop() end)
     check(("'mysql', url = %q"):format(server.url), function(sql) return server:ask(sql) end)
+  end)
+end)
+
+local busted <const> = { describe = describe, pending = pending, setup = setup, teardown = teardown }
+
+changes.each_engine(busted, "paging by keys that MySQL sorts and compares differently", function(server)
+  local ROWS <const> = 150
+  local URL <const> = "concat(repeat('p', 540), sha2(n, 256))"
+  local TABLES <const> = {
+    plain = { "id varchar(700) collate utf8mb4_unicode_ci, primary key (id)", URL },
+    kinds = { "id varchar(700) collate utf8mb4_bin, primary key (kind, id)", URL },
+    prefix = { "id text collate utf8mb4_unicode_ci, primary key (id(700))", URL },
+    longest = { "id varbinary(3000), primary key (kind, id)", "concat(repeat('p', 2900), sha2(n, 256))" },
+    tails = { "id text character set latin1, primary key (id(64))", "concat(sha2(n, 256), repeat('é', 5000))" },
+    bits = { "id bit(64), primary key (id)", "18446744073709551615 - n * 1000" },
+    flags = { "id bit(1), primary key (id, n)", "n % 2" },
+  }
+  local folder
+
+  local function create(name, definition, id)
+    server():ask(([[create table %s (n int, kind enum('b', 'a'), at int, %s); insert into %s
+      with recursive s(n) as (select 1 union all select n + 1 from s where n < %d) select n, n %% 2 + 1, 1, %s from s]])
+      :format(name, definition, name, ROWS, id))
+  end
+
+  setup(function()
+    folder = helper.new_folder()
+    for name, parts in pairs(TABLES) do create(name, parts[1], parts[2]) end
+  end)
+  teardown(function() helper.remove(folder) end)
+
+  local function assert_reads_all(options)
+    options.url, options.margin = server().url, 0
+    options.every, options.patience = 1, 60
+    local reader <const> = source_driver.new(require("connectors.mysql").source, options, folder):open { once = true }
+    local _ <close> = setmetatable({}, { __close = function() reader:close() end })
+    local seen <const>, count = {}, 0
+    repeat
+      local batch <const>, message = reader.side.read(reader.handle)
+      if not batch and message then error(message, 0) end
+      for row in batch and batch:rows() or function() end do
+        assert.is_nil(seen[row.n], options.table)
+        seen[row.n], count = true, count + 1
+      end
+    until not batch
+    assert.equal(ROWS, count, options.table)
+  end
+
+  it("reads each row once, with and without `by`", function()
+    for name in pairs(TABLES) do
+      assert_reads_all { table = name }
+      assert_reads_all { table = name, by = "at" }
+    end
+  end)
+
+  it("copies and verifies each row with mysql-changes", function()
+    workflow.succeed(folder, ("{ 'mysql-changes', url = %q, tables = 'mycorrizal.*' }, "
+      .. "{ 'sqlite', path = 'copy.db', create = true }"):format(server().url))
+    local ran <const> =
+      helper.run_program { helper.build .. "/bin/mycorrizal", "workflow", "verify", folder .. "/flow.lua" }
+    for name in pairs(TABLES) do assert.matches(("%s: equal (%d rows)"):format(name, ROWS), ran.out, 1, true) end
+  end)
+
+  it("fails if keys are equal in more bytes than the server can sort", function()
+    finally(function() server():ask "drop table huge" end)
+    create("huge", "id mediumtext collate utf8mb4_unicode_ci", "concat(repeat('p', 40000), sha2(n, 256))")
+    assert.error_matches(function() assert_reads_all { table = "huge", key = { "id" } } end, "max_sort_length")
+  end)
+
+  it("fails only for keys that it cannot sort if the server rejects a higher max_sort_length", function()
+    local sessions <const> = require "connectors.mysql.session"
+    local open <const> = sessions.open
+    finally(function() sessions.open = open end)
+    sessions.open = function(...)
+      local session <const> = assert(open(...))
+      local execute <const> = session.execute
+      function session:execute(sql) return execute(self, (sql:gsub("^set max_sort_length", "set unknown"))) end
+      return session
+    end
+    assert_reads_all { table = "plain" }
+    assert_reads_all { table = "tails" }
+    assert.error_matches(function() assert_reads_all { table = "prefix" } end, "max_sort_length")
   end)
 end)

@@ -168,7 +168,8 @@ end
 local function copy_end_key(handle, tbl, order)
   if handle.copy_end and handle.copy_end.table == tbl then return handle.copy_end.key end
   local row_count, key = handle.control:page(("select %s from %s as r order by %s desc limit 1"):format(
-    table.concat(order, ", "), tbl.sql, table.concat(order, " desc, ")), 1, handle.context.engine:batch(), #order, {})
+    table.concat(order, ", "), tbl.sql, table.concat(order, " desc, ")), 1, handle.context.engine:batch(), #order, {},
+    { from = tbl.sql .. " as r", order = order })
   if not row_count and not TABLE_CHANGED_ERRORS[key.code] then failure.check_sql_result(row_count, key) end
   handle.copy_end = { table = tbl, key = row_count == 1 and key or nil }
   return handle.copy_end.key
@@ -190,10 +191,12 @@ local function read_chunk(handle, copy, tbl, last_key)
   if last_key then table.insert(where, columns.key_condition(order_terms, "<=", last_key)) end
   local sql <const>, is_float <const> = select_sql(handle.control, tbl, order_sql)
   local saved_copies <const> = table.move(handle.copies, 1, #handle.copies, 1, {})
+  local sort_length <const> = handle.control.sort_length -- Raising it removes the truncate records from the batch.
   add_truncate_records(handle, copy)
   local row_count, key, has_more = handle.control:page(
     ("%s where %s order by %s limit %d"):format(sql, table.concat(where, " and "), order_sql, limit),
-    handle.context.batch_size, handle.batch, #order_terms, is_float)
+    handle.context.batch_size, handle.batch, #order_terms, is_float, { from = tbl.sql .. " as r", order = order_terms })
+  if handle.control.sort_length ~= sort_length then return discard_batch(handle, saved_copies) end
   if not is_definition_unchanged(handle, tbl, row_count, key) then return discard_batch(handle, saved_copies) end
   if row_count > 0 then
     table.insert(where, columns.key_condition(order_terms, "<=", key))

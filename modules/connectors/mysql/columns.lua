@@ -9,6 +9,7 @@ local M <const> = {}
 ---@class connectors.mysql.from
 ---@field sql string The table or subquery for a FROM clause, with the alias `r`.
 ---@field keys string[] The columns of the primary key.
+---@field unique string[][]? The columns of each unique index of a table.
 ---@field columns string[] The names of a table's columns. The list is empty for a query.
 
 ---@class connectors.mysql.columns
@@ -27,7 +28,8 @@ function M.from_clause(session, options)
   end
   local table_info <const>, message, code = target_table.describe(session, options.table)
   if not table_info then return nil, message, code end
-  return { sql = table_info.sql .. " as r", keys = table_info.keys, columns = table_info.columns }
+  table_info.sql = table_info.sql .. " as r"
+  return table_info
 end
 
 ---@param session connectors.mysql.session
@@ -79,10 +81,11 @@ end
 --- Returns the condition for the rows after a key, or up to it, such as a >= 1 and (a > 1 or a = 1 and b > 'x'). The
 --- redundant first term is needed for MySQL to use an index.
 ---@param order string[] The key's expressions.
----@param operator ">"|"<="
+---@param operator ">"|"<="|"="
 ---@param key string[] SQL literals.
 ---@return string
 function M.key_condition(order, operator, key)
+  if operator == "=" then return ("(%s) = (%s)"):format(table.concat(order, ", "), table.concat(key, ", ")) end
   local last_index <const> = #order
   local sql = ("%s %s %s"):format(order[last_index], operator, key[last_index])
   for i = last_index - 1, 1, -1 do

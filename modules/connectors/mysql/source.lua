@@ -29,6 +29,7 @@ local OPTIONS <const> = {
 ---@field columns string The SELECT list.
 ---@field floats table<integer, boolean> Which columns are 4-byte floats.
 ---@field order string[] The expressions by which the rows are ordered.
+---@field key string[] The same for a SELECT list, with a BIT as a number, because MariaDB cannot compare it with bytes.
 ---@field names string[] Their columns.
 
 ---@class connectors.mysql.reader: myco.sql_reader.handle
@@ -67,11 +68,18 @@ local function prepare_query(handle)
   ok, message, code = sql_source.check_columns(column_set.names, order_columns)
   if ok and options.key then ok, message, code = sql_reader.check_key(session, from_sql, options.key, quote_column) end
   if not ok then return nil, message, code end
-  local order_terms <const> = {}
-  for i, name in ipairs(order_columns) do order_terms[i] = columns.column_sql(column_set.by_name[name], true) end
+  local order_sql <const>, key_sql <const> = {}, {}
+  for i, name in ipairs(order_columns) do
+    order_sql[i] = columns.column_sql(column_set.by_name[name], true)
+    key_sql[i] = order_sql[i] .. (column_set.by_name[name].type:find "^bit" and " + 0" or "")
+  end
+  handle.is_unique = false
+  for _, index in ipairs(from_clause.unique or {}) do
+    handle.is_unique = handle.is_unique or sql_source.check_columns(order_columns, index)
+  end
   local select_list <const>, is_float <const> = columns.select_list(column_set)
   handle.query = {
-    from = from_sql, columns = select_list, floats = is_float, order = order_terms, names = order_columns,
+    from = from_sql, columns = select_list, floats = is_float, order = order_sql, key = key_sql, names = order_columns,
   }
   handle.schemas, handle.row_limit = describe_columns(column_set), handle.row_limit or ROWS_INITIAL
   return true
@@ -100,10 +108,9 @@ local function select_sql(handle, after_key, end_position, by_max, highest_key)
   elseif by_max then
     where[#where + 1] = ("%s <= %s"):format(query.order[1], by_max)
   end
-  local order_sql <const> = table.concat(query.order, ", ")
-  return ("select %s, %s from %s %s order by %s limit %d"):format(
-    query.columns, order_sql, query.from, where[1] and "where " .. table.concat(where, " and ") or "", order_sql,
-    handle.row_limit)
+  return ("select %s, %s from %s %s order by %s limit %d"):format(query.columns, table.concat(query.key, ", "),
+    query.from, where[1] and "where " .. table.concat(where, " and ") or "",
+    table.concat(query.order, ", "), handle.row_limit)
 end
 
 -- Reads the next page into the batch. See myco.workflow.rows.database.
@@ -111,7 +118,7 @@ local function read_page(handle, after_key, end_position, by_max, highest_key)
   local query <const>, row_limit <const> = handle.query, handle.row_limit
   handle.batch:turn()
   local row_count, key, has_more = handle.session:page(select_sql(handle, after_key, end_position, by_max, highest_key),
-    handle.context.batch_size, handle.batch, #query.order, query.floats)
+    handle.context.batch_size, handle.batch, #query.order, query.floats, query)
   if not row_count then return nil, errors.explain(key) end
   handle.row_limit = math.min(ROWS_MAX, math.max(ROWS_INITIAL, row_count * (has_more and 2 or 4)))
   return row_count, key, has_more or row_count == row_limit
@@ -140,7 +147,7 @@ end
 -- Returns the highest value of the `by` column, and the ID range of open transactions, which may commit lower values.
 local function sample_max_and_open_transactions(handle)
   local query <const> = handle.query
-  local row_count, key = handle.session:page(("select max(%s) from %s"):format(query.order[1], query.from), 1,
+  local row_count, key = handle.session:page(("select max(%s) from %s"):format(query.key[1], query.from), 1,
     handle.context.engine:batch(), 1, {})
   if not row_count then return nil, errors.explain(key) end
   local open_writers, message, code = read_open_transactions(handle)
@@ -156,8 +163,8 @@ local function find_highest_key(handle)
   local query <const>, descending <const> = handle.query, {}
   for i, name in ipairs(query.order) do descending[i] = name .. " desc" end
   local row_count, key = handle.session:page(("select %s from %s where %s is not null order by %s limit 1"):format(
-    table.concat(query.order, ", "), query.from, query.order[1], table.concat(descending, ", ")), 1,
-    handle.context.engine:batch(), #query.order, {})
+    table.concat(query.key, ", "), query.from, query.order[1], table.concat(descending, ", ")), 1,
+    handle.context.engine:batch(), #query.order, {}, query)
   if not row_count then return nil, errors.explain(key) end
   return row_count > 0 and key
 end
@@ -166,4 +173,5 @@ return sql_reader.source {
   connection = connection_options, options = OPTIONS, margin_min = LATE_ROW_MARGIN_MIN_S, open_session = open_session,
   prepare = prepare_query, sample = sample_max_and_open_transactions, page = read_page, highest = find_highest_key,
   has_nulls = order_column_has_nulls, key_fields = function(handle) return handle.query.names end,
+  rows_with = function(handle, key) return handle.query.from, columns.key_condition(handle.query.order, "=", key) end,
 }

@@ -144,7 +144,6 @@ local UNIQUE_INDEXES_SQL <const> = [[select index_name, column_name, sub_part fr
   where table_schema = %s and table_name = %s and (non_unique = 0 or index_name = ']] .. M.KEY_PREFIX_INDEX .. [[')
   order by index_name, seq_in_index]]
 
-
 local function to_integer(text) return text and math.tointeger(tonumber(text)) end
 
 -- Returns the nullability that MODIFY COLUMN must repeat, or nil if MODIFY would lose a default or another attribute.
@@ -264,7 +263,7 @@ end
 --- Describes a table or view that a source reads. A view has no primary key.
 ---@param session connectors.mysql.session
 ---@param name string
----@return { sql: string, keys: string[], columns: string[] }? table Its columns include the invisible ones.
+---@return connectors.mysql.from? table Its columns include the invisible ones.
 ---@return string? message
 ---@return string? code
 ---@return boolean? is_missing
@@ -278,10 +277,11 @@ function M.describe(session, name)
   if not results[1][1] then
     return sql_destination.missing_table(session:execute(TABLE_NAMES_SQL:format(resolved_name.database)), name)
   end
-  local _, primary_key = group_unique_indexes(results[2])
+  for _, row in ipairs(results[2]) do row[3] = nil end -- If a prefix is unique, so is the whole column.
+  local unique <const>, primary_key <const> = group_unique_indexes(results[2])
   local columns <const> = {}
   for i, row in ipairs(results[3]) do columns[i] = row[1] end
-  return { sql = resolved_name.sql, keys = primary_key or {}, columns = columns }
+  return { sql = resolved_name.sql, keys = primary_key or {}, unique = unique, columns = columns }
 end
 
 local ER_TABLE_EXISTS <const>, ER_DUPLICATE_COLUMN <const> = 1050, 1060

@@ -93,7 +93,7 @@ end
 
 local function read_page(self, sql, size, key_count)
   self.batch:turn()
-  local row_count <const>, key, has_more = self.session:page(sql, size, self.batch, key_count, self.floats)
+  local row_count <const>, key, has_more = self.session:page(sql, size, self.batch, key_count, self.floats, self)
   if not row_count then return nil, (errors.explain(key)) end
   return row_count, key, has_more
 end

@@ -30,6 +30,13 @@ local WATERMARK_SQL <const> = [[
 select (select max(%s) from %s)::text, pg_snapshot_xmin(now)::text, pg_snapshot_xmax(now)::text
   from pg_current_snapshot() now]]
 
+-- Matches a table's unique indexes that have only certain columns. An index does not cover inheriting tables.
+local UNIQUE_INDEX_SQL <const> = [[indrelid = to_regclass(%s) and indisunique and indisvalid and indpred is null
+  and indexprs is null and not exists (select from pg_inherits join pg_class c on c.oid = inhrelid
+    where inhparent = indrelid and not relispartition)
+  and not exists (select from pg_attribute where attnum = any ((indkey::int2[])[:indnkeyatts - 1])
+    and attrelid = indrelid and (attname not in (%s) or attcollation <> all (indcollation::oid[])))]]
+
 ---@class connectors.postgres.reader: myco.sql_reader.handle
 ---@field rows table? The query's connectors.postgres.pages, which is also the decoder's table definition.
 ---@field names string[] The columns by which the rows are ordered.
@@ -78,8 +85,10 @@ local function prepare_query(handle)
   if not handle.schemas then return nil, message, code end
   sql_reader.describe_collations(session, from_clause, handle.schemas[""].columns,
     function(name) return session:quote_name(name) end)
-  local order_columns = {}
-  for i, name in ipairs(names) do order_columns[i] = session:quote_name(name) end
+  local order_columns, literals = {}, {}
+  for i, name in ipairs(names) do order_columns[i], literals[i] = session:quote_name(name), session:quote_text(name) end
+  handle.is_unique = options.table and sql_reader.exists(session, "pg_index",
+    UNIQUE_INDEX_SQL:format(session:quote_text(from_clause), table.concat(literals, ", ")))
   for _, column in ipairs(query.columns) do column.key = is_key[column.name] end
   query.from, query.order = from_clause, table.concat(order_columns, ", ")
   handle.rows, handle.names = query, names
@@ -180,7 +189,10 @@ end
 local source <const> = sql_reader.source {
   connection = connection_options, options = OPTIONS, open_session = open_session, prepare = prepare_query,
   sample = sample_watermark, page = read_page, highest = find_highest_key, has_nulls = has_null_in_by_column,
-  key_fields = function(handle) return handle.names end,
+  key_fields = function(handle) return handle.names end, shared_key_max = ROWS_MAX,
+  rows_with = function(handle, key)
+    return handle.rows.from, paging.key_condition(handle.session, handle.rows.order, "=", key)
+  end,
 }
 
 -- Returns the position from which the rows with `by` >= `time_ms` are read. The column `by` must hold times.

@@ -12,6 +12,9 @@ local target_table <const> = require "connectors.sqlite.target_table"
 local ROWID_NAMES <const> = { rowid = true, _rowid_ = true, oid = true }
 -- Selects the schema version. VACUUM changes it, so a new value warns that rowids may have been renumbered.
 local SCHEMA_VERSION_SQL <const> = "(select schema_version from pragma_schema_version)"
+-- Matches a table's unique indexes that have only certain columns, unless a column may have another collation.
+local UNIQUE_INDEX_SQL <const> = [["unique" and not partial and not exists (select 1 from pragma_index_xinfo(i.name)
+  where key and (coalesce(name, '') not in (%s) or coll = 'BINARY' and %s))]]
 
 local OPTIONS <const> = {
   by = { type = "string", doc = sql_source.OPTIONS.by.doc .. '; "rowid" is also accepted' },
@@ -52,7 +55,7 @@ local function find_table(session, name)
   local has_rowid_column = has_rowid and #target.keys == 1 and (row[3] or ""):upper() == "INTEGER"
   return {
     name = name, keys = target.keys, has_rowid = has_rowid, rowid_column = has_rowid_column and target.keys[1] or nil,
-    has_autoincrement = sql:find "AUTOINCREMENT" ~= nil,
+    has_autoincrement = sql:find "AUTOINCREMENT" ~= nil, has_collation = sql:find "COLLATE" ~= nil,
   }
 end
 
@@ -80,10 +83,10 @@ local function build_query(handle, table_info, from, column_names)
   if not keys[1] and rowid then keys = { rowid } end
   if not keys[1] then return nil, sql_reader.NO_KEY, "EINVAL" end
   local is_by_rowid = by_column ~= nil and (by_column == table_info.rowid_column or by_column == rowid)
-  local order_column_names = sql_source.order(by_column, is_by_rowid and {} or keys)
-  local named_columns, order = {}, {}
+  local order_column_names, is_ordered = sql_source.order(by_column, is_by_rowid and {} or keys)
+  local named_columns, order, literals = {}, {}, {}
   for i, name in ipairs(order_column_names) do
-    order[i] = name == rowid and "r." .. name or quote_column(name)
+    order[i], literals[i] = name == rowid and "r." .. name or quote_column(name), sqlite_session.quote_text(name)
     if name ~= rowid then named_columns[#named_columns + 1] = name end
   end
   local ok, message, code = sql_source.check_columns(column_names, named_columns)
@@ -91,6 +94,9 @@ local function build_query(handle, table_info, from, column_names)
     ok, message, code = sql_reader.check_key(handle.session, from, keys, quote_column)
   end
   if not ok then return nil, message, code end
+  handle.is_unique = is_ordered[rowid] or is_ordered[table_info.rowid_column] or table_info.name and sql_reader.exists(
+    handle.session, ("pragma_index_list(%s) i"):format(sqlite_session.quote_text(table_info.name)),
+    UNIQUE_INDEX_SQL:format(table.concat(literals, ", "), table_info.has_collation))
   return {
     from = from, order = order, names = named_columns,
     latest_rowid_sql = is_by_rowid and latest_rowid_sql(table_info, from, order[1]) or nil,
@@ -249,6 +255,7 @@ return sql_reader.source {
   connection = require "connectors.sqlite.connection_options", options = OPTIONS, near = "machine",
   prepare = prepare_query, page = read_page, highest = find_highest_key, has_nulls = has_nulls, poll = poll_read_limit,
   key_fields = function(handle) return handle.query.names end,
+  rows_with = function(handle, key) return handle.query.from, key_condition(handle.query, "=", key) end,
   open_session = function(path, options) return sqlite_session.open(path, options.patience, "read") end,
   sample = function(handle) return { largest = handle.largest } end,
   due_ms = function(handle) return not handle.query.latest_rowid_sql and handle.watermark:due_ms() or nil end,

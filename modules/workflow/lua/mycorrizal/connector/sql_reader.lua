@@ -1,6 +1,7 @@
 -- The source and the lookup of a SQL connector. Each owns a read-only session, and reconnects when necessary. A driver
 -- provides the queries of one database. sql_source.lua and sql_lookup.lua decide which rows are read.
 
+local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local sql_lookup <const> = require "mycorrizal.connector.sql_lookup"
 local sql_source <const> = require "mycorrizal.connector.sql_source"
@@ -9,6 +10,10 @@ local watermark <const> = require "mycorrizal.connector.watermark"
 local M <const> = {}
 
 local BATCH_MAX <const> = 1 << 30
+local SHARED_KEY <const> = "several rows have the same value in %s, so some would be skipped: set `key` to columns "
+  .. "that are unique for each row, and use --from start"
+local WRONG_ORDER <const> = "cannot read the rows in the order of %s, because the database compares these values "
+  .. "differently than it sorts them: set `key` or `by` to columns of another type, and use --from start"
 
 --- The error for a key column that contains NULL.
 M.NULL_KEY = "some rows have NULL in the column %s: the columns in `key` must not be null"
@@ -29,6 +34,8 @@ M.NO_KEY = "cannot identify rows without a primary key: set `key` to columns tha
 ---@field prepare fun(handle: table): true?, string?, string? Examines the table or the query in a new session,
 --- and sets `handle.schemas`.
 ---@field sample fun(handle: table): table?, string?, string? Queries what watermark.lua needs to tell what is readable.
+---@field rows_with (fun(handle: table, key: any[]): string, string)? Returns the FROM and WHERE of a key's rows.
+---@field shared_key_max integer? Set if a page with a `stop` has no size limit: how many rows may then share a key.
 ---@field page function This function and the next five are those of myco.workflow.rows.database, with the handle as
 --- their first argument.
 ---@field highest function
@@ -45,6 +52,8 @@ M.NO_KEY = "cannot identify rows without a primary key: set `key` to columns tha
 ---@field batch any
 ---@field session any
 ---@field source myco.workflow.rows
+---@field is_unique boolean? An index ensures that no two rows have the same key.
+---@field last_key any[]? The key at which the last page ended.
 ---@field schemas table<string, myco.table_schema>? The types of the columns.
 ---@field watermark myco.watermark The value of the increasing column (`by`) up to which reading cannot miss a row.
 
@@ -91,6 +100,41 @@ function M.check_key(session, from, names, quote)
   return has_nulls == false or nil, message, code
 end
 
+-- Returns whether the database confirms that the highest key still exists, and is not `after` in another spelling.
+local function is_highest_unread(handle, after, highest)
+  if not deep_equal(handle.driver.highest(handle), highest) then return false end
+  local from <const>, condition <const> = handle.driver.rows_with(handle, highest)
+  local _, after_condition <const> = handle.driver.rows_with(handle, after or highest)
+  return not after or M.exists(handle.session, from, condition .. " and " .. after_condition) == false
+end
+
+-- Reads a page, and fails instead of skipping or repeating rows. Each page must advance, and must have all rows with
+-- its last key. A scan must reach the highest key.
+local function read_checked_page(handle, after, stop, bound, highest)
+  local driver <const>, fields <const> = handle.driver, handle.driver.key_fields(handle)
+  local row_count, key, has_more = driver.page(handle, after, stop, bound, highest)
+  local ends_early <const> = row_count == 0 and highest and not handle.options.by and after == handle.last_key
+    and is_highest_unread(handle, after, highest)
+  if ends_early then row_count, key, has_more = driver.page(handle, after, stop, bound, highest) end -- Avoids a race.
+  if ends_early and row_count == 0 or row_count and row_count > 0 and deep_equal(key, after) then
+    return nil, WRONG_ORDER:format(table.concat(fields, ", ")), "EINVAL"
+  end
+  handle.last_key = key
+  if not row_count or row_count == 0 or handle.is_unique or has_more == false then return row_count, key, has_more end
+  local rows <const>, message, code =
+    handle.session:query(("select count(*) from %s where %s"):format(driver.rows_with(handle, key)))
+  if not rows then return nil, message, code end
+  local count <const> = math.max(1, tonumber(rows[1][1]))
+  local first_row <const> = row_count - count + 1 -- The page has all these rows if they begin here.
+  if first_row > 0 and handle.batch:hashes(first_row, fields) == handle.batch:hashes(row_count, fields) then
+    return row_count, key, has_more
+  end
+  if count > (driver.shared_key_max or 0) then return nil, SHARED_KEY:format(table.concat(fields, ", ")), "EINVAL" end
+  row_count, key, has_more = driver.page(handle, after, { key = key })
+  if row_count == 0 then return read_checked_page(handle, after, stop, bound, highest) end -- The rows were deleted.
+  return row_count, key, has_more
+end
+
 local function new_handle(driver, options, context)
   local ok, message, code = sql_source.check(options)
   if not ok then return nil, message, code end
@@ -130,8 +174,8 @@ local function open_source(driver, options, context)
   handle.watermark = watermark.new(math.max(options.margin, driver.margin_min or 0), context.log,
     bind_handle(driver.sample))
   handle.source, message, code = sql_source.new(options, context, handle.batch, {
-    page = bind_handle(driver.page), highest = bind_handle(driver.highest), has_nulls = bind_handle(driver.has_nulls),
-    key_fields = bind_handle(driver.key_fields),
+    page = bind_handle(driver.rows_with and read_checked_page or driver.page), highest = bind_handle(driver.highest),
+    has_nulls = bind_handle(driver.has_nulls), key_fields = bind_handle(driver.key_fields),
     poll = bind_handle(driver.poll) or function() return handle.watermark:poll() end,
     due_ms = bind_handle(driver.due_ms) or function() return handle.watermark:due_ms() end,
   })

@@ -282,7 +282,7 @@ function Client:receive()
     local is_valid, parse_error = pcall(handle_packets, self, received)
     if not is_valid then return nil, "the broker sent an invalid MQTT packet: " .. tostring(parse_error), "EPROTO" end
     if received.acks[1] then self.connection:write(table.concat(received.acks)) end
-    if received.messages[1] or had_pending and self:is_subscribed() then return received.messages end
+    if received.messages[1] or had_pending and not next(self.pending_topics) then return received.messages end
     if self.disconnect then return nil, self.disconnect.message, self.disconnect.code end
     local is_idle <const> = self.pending_pings == 0 and not next(self.pending_topics)
     if self.renewal and is_idle then continue_renewal(self, self.renewal) end
@@ -291,9 +291,16 @@ function Client:receive()
   end
 end
 
---- Returns whether the broker has accepted all subscribe and unsubscribe requests.
----@return boolean
-function Client:is_subscribed() return not next(self.pending_topics) and not next(self.rejected) end
+--- Returns the topics that the session has instead of the wanted ones, or nil while the broker's responses are pending.
+---@param wanted string[]
+---@return string[]?
+function Client:subscribed_topics(wanted)
+  if next(self.pending_topics) then return nil end
+  local topics <const> = {}
+  for _, topic in ipairs(wanted) do topics[#topics + 1] = not self.rejected[topic] and topic or nil end
+  for topic, retry in pairs(self.rejected) do topics[#topics + 1] = retry == Client.unsubscribe and topic or nil end
+  return topics
+end
 
 --- Acknowledges stored messages. If the connection breaks before the broker receives this, it sends them again.
 ---@param messages connectors.mqtt.message[]

@@ -12,6 +12,7 @@
 local backoff <const> = require "mycorrizal.backoff"
 local core <const> = require "mycorrizal.core"
 local durable_accept <const> = require "mycorrizal.connector.durable_accept"
+local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local loop <const> = require "mycorrizal.io.loop"
 local mqtt_client <const> = require "connectors.mqtt.client"
 local records <const> = require "connectors.mqtt.records"
@@ -51,17 +52,18 @@ local function update_subscriptions(self, client)
   if removed_topics[1] then ok, message, code = client:unsubscribe(removed_topics) end
   if ok and added_topics[1] then ok, message, code = client:subscribe(added_topics, self.options.qos) end
   if ok and kept_topics[1] then ok, message, code = client:renew(kept_topics, self.options.qos) end
-  self.topics_changed = removed_topics[1] ~= nil or added_topics[1] ~= nil
   return ok, message, code
 end
 
--- Logs the subscribed topics, and stores them if they have changed. Call it once the broker has accepted them all.
-local function on_subscribed(self)
-  self.is_announced = true
-  self.context.log("info", ("subscribed to %s at %s"):format(table.concat(self.options.topics, ", "), self.server.name))
-  if not self.topics_changed or self.context.dry then return true end
-  self.context.place = { topics = self.options.topics, qos = self.options.qos }
-  return self.context.remember(self.context.place)
+-- Logs the topics that the broker has accepted, and stores them if they have changed.
+local function on_subscribed(self, topics)
+  local place <const> = { topics = topics, qos = self.options.qos }
+  if topics[1] then
+    self.context.log("info", ("subscribed to %s at %s"):format(table.concat(topics, ", "), self.server.name))
+  end
+  if self.context.dry or deep_equal(place, self.context.place) then return true end
+  self.context.place = place
+  return self.context.remember(place)
 end
 
 local function store_messages(self, messages)
@@ -80,10 +82,11 @@ end
 -- Receives and stores messages until the connection ends. Returns the reason, or nil if the source was closed.
 local function receive_messages(self, client)
   local ok, message = update_subscriptions(self, client)
-  self.is_announced = false
+  local announced
   while ok do
-    if not self.is_announced and client:is_subscribed() then
-      ok, message = on_subscribed(self)
+    local topics <const> = client:subscribed_topics(self.options.topics)
+    if topics and not deep_equal(topics, announced) then
+      announced, ok, message = topics, on_subscribed(self, topics)
       if not ok then return message end
     end
     local messages

@@ -270,12 +270,14 @@ local function read_keys(self, client)
     self.client, self.run_id, self.has_no_run_id = client, run_id or core.hash(tostring(math.random(0))), not run_id
   end
   if self.position.cursor and self.position.run_id ~= self.run_id then
-    if self.scan_restarts == SCAN_RESTARTS_MAX then
+    if self.counted_run_id ~= self.run_id then self.scan_restarts = self.scan_restarts + 1 end
+    self.counted_run_id = self.run_id -- A page that is too large restores the old cursor.
+    if self.scan_restarts > SCAN_RESTARTS_MAX then
       return nil, "cannot finish the scan of keys, because the Redis server may have restarted too often: allow the "
         .. "Redis user to run INFO, and use an address that leads to a single server", "EINVAL"
     end
     self.context.log("warn", "the Redis server may have restarted, so all keys are read again")
-    self.position, self.scan_restarts = { offset = self.position.offset }, self.scan_restarts + 1
+    self.position = { offset = self.position.offset }
   end
   local page, message, code =
     client:call("SCAN", self.position.cursor or 0, "MATCH", self.options.keys, "COUNT", self.page_size)

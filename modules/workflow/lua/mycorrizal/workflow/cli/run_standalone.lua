@@ -203,7 +203,7 @@ end
 ---@return boolean? is_interrupted A signal has stopped the run.
 function M.run(file, options)
   local _ <close> = setmetatable({}, { __close = sighup_reload.handle_sighup({ file, options.config }, print_error) })
-  M.watch_code(file)
+  if not options.from or options.yes then M.watch_code(file) end -- A prompt would be reported as blocked code.
   local plan = definition_plan.load_or_print_errors(file, options.connections)
   if not plan then return EXIT_INVALID end
   local data_dir = data_directory.path(plan, options)

@@ -349,7 +349,9 @@ end
 ---@return any ... the results of the task's function
 function Task:join()
   if self.status == "running" then
-    if waiting_task() == self.parent then self.is_joined_by_parent = true end
+    local joiner = waiting_task() -- The parent may join through a child of its own, as in deadline().
+    while joiner and joiner ~= self.parent do joiner = joiner.parent end
+    self.is_joined_by_parent = self.is_joined_by_parent or joiner ~= nil
     self.joiners = (self.joiners or 0) + 1
     local join <close> = setmetatable({ task = self }, Join)
     scheduler.await(start_join, join)

@@ -392,9 +392,9 @@ static bool ensure_resharded(struct sim_progress_checker *lasting)
     if (!lasting->can_reshard || (septum->reshard_count && !septum->reshard)) return true;
     if (strstr(septum->reshard_error, "raise --memory") && is_any_node_short_of_memory(lasting))
         return true;
-    if (strstr(septum->reshard_error, "clock reset") &&
-        sim_has_feature(lasting->world, SIM_WRONG_CLOCKS))
-        return true;
+    bool has_clock_faults = sim_has_feature(lasting->world, SIM_WRONG_CLOCKS) ||
+                            sim_has_feature(lasting->world, SIM_CLOCK_JUMP);
+    if (strstr(septum->reshard_error, "clock reset") && has_clock_faults) return true;
     if (septum->reshard) lasting->reshard_attempts = septum->reshard->attempts;
     if (lasting->reshard_attempts > RESHARD_ATTEMPTS_MAX)
         sim_fail(lasting->world, "the resharding has reached attempt %u (%s)",

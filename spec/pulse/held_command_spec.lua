@@ -3,6 +3,7 @@
 local clusters <const> = require "spec.support.cluster"
 local helper <const> = require "spec.support.helper"
 local task <const> = require "mycorrizal.task"
+local uv <const> = require "luv"
 
 describe("a command that pulse runs under a lock or leadership #unix_tools", function()
   local cluster, holder
@@ -32,6 +33,23 @@ describe("a command that pulse runs under a lock or leadership #unix_tools", fun
       assert.equal(143, exit_status())
     end)
   end
+
+  it("is terminated with its background process if Ctrl-C has already ended its shell", function()
+    start({ "a" }, "lock", "l", "--", "sh", "-c", "sleep 60 & sleep 3; echo $$ begun; wait")
+    holder:kill "sigstop"
+    holder:kill "sigint"
+    assert(uv.kill(tonumber(holder.out:match "%d+"), "sigkill"))
+    holder:kill "sigcont"
+    assert.is_number(exit_status())
+  end)
+
+  it("ends, and pulse exits, while the node does not respond", function()
+    start({ "a", "b", "c" }, "lock", "l", "--", "sh", "-c", "echo begun; sleep 2")
+    local node <const> = cluster.nodes.a.process
+    node:kill "sigstop"
+    finally(function() node:kill "sigcont" end)
+    assert.is_number(exit_status())
+  end)
 
   for _, words in ipairs { { "lock", "l", "--", "sh", "-c" }, { "campaign", "e", "--exec" } } do
     it(("is terminated if the node of `pulse %s` stops responding"):format(words[1]), function()

@@ -9,7 +9,7 @@ local tty <const> = require "mycorrizal.io.tty"
 local wait_for_wake <const> = require "mycorrizal.util.wait_for_wake"
 
 local KILL_AFTER <const> = "5s" -- for a program that keeps running after a lost leadership or Ctrl-C
-local POLL_MS <const> = 100
+local SIGNAL_CHILDREN_AFTER <const>, TRACK_INTERVAL <const>, POLL_MS <const> = "2s", "1s", 100
 local SIGNALS <const> = { sigint = 130, sigterm = 143, sighup = 129 }
 
 -- ── Waiting for one of several things ──
@@ -78,25 +78,33 @@ local function watch_node(stage)
   wake(stage)
 end
 
+-- A process whose parent has exited can no longer be found, so the list is updated while the program runs.
+local function track_processes(stage)
+  while true do
+    stage.pids = descendants.of(stage.pids)
+    task.sleep(TRACK_INTERVAL)
+  end
+end
+
 -- The program gets the signal first, so that it can stop its children itself. A shell does not do that.
 local function end_program(stage, program, signal)
-  local running = descendants.of { program.pid }
   local function wait_while(is_running)
     while is_running() do
       task.sleep(POLL_MS / 1000)
-      running = descendants.of(running)
+      stage.pids = descendants.of(stage.pids)
     end
+    return true
   end
+  stage.pids = descendants.of(stage.pids)
   program:kill(signal)
   local ended = task.deadline(KILL_AFTER, function()
-    wait_while(function() return not program.status end)
-    descendants.kill(running, signal)
-    wait_while(function() return running[1] end)
-    return true
+    task.deadline(SIGNAL_CHILDREN_AFTER, wait_while, function() return not program.status end)
+    descendants.kill(stage.pids, signal, program.pid)
+    return wait_while(function() return stage.pids[1] or not program.status end)
   end)
   if ended then return end
   program:kill("sigkill")
-  descendants.kill(running, "sigkill")
+  descendants.kill(stage.pids, "sigkill")
   while not program.status do wait_for_wake(stage) end
 end
 
@@ -106,12 +114,15 @@ local function run_program(stage, argv)
     MYCO_ELECTION = stage.duty.name, MYCO_EPOCH = tostring(stage.duty.epoch), MYCO_NODE = stage.duty.leader,
   }, function() wake(stage) end)
   if not program then return nil, message, code end
+  stage.pids = { program.pid }
   stage.timers[#stage.timers + 1] = task.spawn(watch_node, stage)
+  stage.timers[#stage.timers + 1] = task.spawn(track_processes, stage)
   while not program.status and stage.duty.held and not over(stage) do wait_for_wake(stage) end
-  if program.status then return program.status end
+  local status <const> = program.status
+  if status and not stage.signal then return status end -- Ctrl-C also reaches the shell, which can exit first.
   say(stage)
   end_program(stage, program, stage.signal or "sigterm")
-  if stage.signal then return SIGNALS[stage.signal] end
+  if stage.signal then return status or SIGNALS[stage.signal] end
   local why = stage.failure and stage.failure[1] or stage.duty.name .. " was lost"
   return nil, why .. ", so the command was terminated", stage.failure and stage.failure[2] or "EFENCED"
 end
@@ -161,12 +172,12 @@ local function run(context, request, argv, flags)
   local asking <const> = task.spawn(ask, context, stage, request)
   local status, message, code = stand(stage, flags)
   stop()
-  for _, timer in ipairs(stage.timers) do timer:cancel() end
   -- Withdraws before pulse exits, so that a new pulse does not find the old candidacy.
   if not stage.failure then
     context.client:cancel()
     while not stage.failure do wait_for_wake(stage) end
   end
+  for _, timer in ipairs(stage.timers) do timer:cancel() end
   asking:cancel() -- A silent node would never end the request.
   if status == "late" then
     return { items = true, missing = ("could not acquire %s within %g s"):format(

@@ -51,8 +51,11 @@ end
 --- Sends a signal to those of the processes that still exist, and that this user may signal.
 ---@param pids integer[]
 ---@param signal string such as "sigterm"
-function M.kill(pids, signal)
-  for _, pid in ipairs(pids) do uv.kill(pid, signal) end
+---@param except_pid integer?
+function M.kill(pids, signal, except_pid)
+  for _, pid in ipairs(pids) do
+    if pid ~= except_pid then uv.kill(pid, signal) end
+  end
 end
 
 return M

@@ -138,11 +138,12 @@ describe("postgres-changes after DDL", function()
     end)
 
     it("does not copy the table again after type changes that preserve all values", function()
+      server:ask "create extension if not exists citext"
       server:ask "create domain label as text; alter table t add v varchar(5), add b bit(2), add at timestamp"
       assert(source:run { columns = "add" })
       for _, change in ipairs {
         "v type varchar(9)", "v type text", "v type label", "v type varchar", "n type numeric(9, 2)", "b type varbit",
-        "at type timestamptz",
+        "at type timestamptz", "v type citext",
       } do
         server:ask("set timezone = 'UTC'; alter table t alter " .. change)
         assert.same({}, source:run { columns = "add" }, change)

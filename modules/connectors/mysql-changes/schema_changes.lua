@@ -90,6 +90,13 @@ local function recomputes_generated_column(action, old, tbl)
   return cascades.feeds_generated_column(tbl, names)
 end
 
+local function has_generated_key(tbl, keys)
+  for name in tbl.definition:lower():gmatch "\n *`([^\n]-)` [^\n]* generated always as " do
+    if has_any_in_set({ name }, keys) then return true end
+  end
+  return false
+end
+
 function TABLE_ACTIONS.alter(handle, action, name, history, old)
   if not history then
     return positions.schedule_copy(handle.copies, name, { mode = "refresh", reason = "the table is new" })
@@ -97,13 +104,14 @@ function TABLE_ACTIONS.alter(handle, action, name, history, old)
   local tbl <const>, copy <const> = handle.tables[name], positions.find_copy(handle.copies, name)
   local keys <const>, is_keyless <const> = history.keys or {}, not (tbl and tbl.description.key[1])
   if action.is_repair and tbl and tbl.definition:find "\n%) ENGINE=InnoDB" then return end
+  local is_recomputed <const> = tbl and recomputes_generated_column(action, old, tbl)
   if action.replaces_rows or has_any_in_set(action.changed, keys) or has_any_in_set(action.dropped, keys)
-    or tbl and recomputes_generated_column(action, old, tbl) then -- The generated column may be part of the key.
+    or is_recomputed and has_generated_key(tbl, keys) then
     recopies.schedule(handle, name, { mode = "replace", reason = "a statement may have changed its rows or its key" })
   elseif action.drops_constraint and not old and not handle.server.logs_cascades then
     recopies.schedule(handle, name, { mode = "replace", reason = "a foreign key with unknown actions was dropped" })
   elseif action.fills_column or action.changed[1] or reuses_lost_column(action, history)
-    or action.dropped[1] and is_keyless then
+    or is_recomputed or action.dropped[1] and is_keyless then
     recopies.schedule(handle, name, {
       mode = is_keyless and "replace" or "refresh", is_stale = true, reason = "ALTER TABLE may have changed its values",
     })

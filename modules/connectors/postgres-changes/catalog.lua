@@ -110,7 +110,8 @@ local TRUNCATED_REASON <const> = "was truncated or rewritten"
 
 -- Output functions that print the same stored bytes as equal values. A timestamp's bytes are reused only in UTC.
 local EQUIVALENT_OUTPUT <const> = {
-  varcharout = "textout", bpcharout = "textout", varbit_out = "bit_out", timestamptz_out = "timestamp_out",
+  varcharout = "textout", bpcharout = "textout", citextout = "textout", varbit_out = "bit_out",
+  timestamptz_out = "timestamp_out",
 }
 
 local COLUMN_IS_PUBLISHED_SQL <const> = [[and not exists (select from pg_publication p join pg_publication_rel r

@@ -10,6 +10,7 @@
 #define SEARCHED_FRAMES_MAX 100
 
 static const char report_key; /* In the registry */
+static struct myco__blocked_code_reporter reporter = {myco__report_blocked_code};
 
 int myco__lua_watch_code(lua_State *L)
 {
@@ -18,6 +19,8 @@ int myco__lua_watch_code(lua_State *L)
     if (state->watchdog.limit_ticks) return 0;
     lua_settop(L, 1);
     lua_rawsetp(L, LUA_REGISTRYINDEX, &report_key);
+    lua_pushlightuserdata(L, &reporter);
+    lua_setfield(L, LUA_REGISTRYINDEX, MYCO__BLOCKED_CODE_REPORTER);
     int rc = myco__watchdog_start(&state->watchdog, MYCO__NO_TIME_LIMIT, state->log);
     if (rc) return luaL_error(L, "cannot start the watchdog thread: %s", strerror(rc));
     myco__replace_os_execute(L); /* system() would make the whole process ignore SIGINT. */

@@ -18,3 +18,9 @@ int myco__lua_watch_code(lua_State *L);
 
 /* Makes that report if it is due. `location` is NULL for the code that runs on `L`. */
 void myco__report_blocked_code(lua_State *L, const char *location);
+
+/* A native module cannot link to that function, so watch_code() puts it into the registry. */
+#define MYCO__BLOCKED_CODE_REPORTER "mycorrizal.blocked_code_reporter"
+struct myco__blocked_code_reporter {
+    void (*report)(lua_State *L, const char *location);
+};

@@ -134,7 +134,7 @@ static int steps_run(lua_State *L)
         "the step number is out of range: it must be from 1 to the number of steps");
     luaL_argcheck(L, last <= (lua_Integer)steps->step_count, 4,
         "the step number is out of range: it must be from 1 to the number of steps");
-    engine->transform.caller = L;
+    myco__transform_set_caller(&engine->transform, L);
     batch->matches_input = false;
     uint64_t start_ns = uv_hrtime();
     uint32_t live_count = myco__batch_live_row_count(batch);

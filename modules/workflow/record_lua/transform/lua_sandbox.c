@@ -91,6 +91,14 @@ void myco__transform_close(struct myco__transform *transform)
     myco__pool_free(&transform->pool);
 }
 
+void myco__transform_set_caller(struct myco__transform *transform, lua_State *caller)
+{
+    lua_getfield(caller, LUA_REGISTRYINDEX, MYCO__BLOCKED_CODE_REPORTER);
+    transform->reporter = lua_touserdata(caller, -1);
+    transform->caller = caller;
+    lua_pop(caller, 1);
+}
+
 static const char *error_message(
     struct myco__transform *transform, int status, char text[MESSAGE_SIZE])
 {
@@ -175,8 +183,8 @@ void myco__transform_each_row(struct myco__transform *transform, int function,
         lua_pushlightuserdata(L, &loop);
         int status = lua_pcall(L, 1, 0, 0);
         if (status == LUA_OK) continue;
-        if (transform->has_timed_out)
-            myco__report_blocked_code(transform->caller, transform->timeout_location);
+        if (transform->has_timed_out && transform->reporter)
+            transform->reporter->report(transform->caller, transform->timeout_location);
         extend_deadline(transform);
         rec_fail_row(
             batch, &batch->rows[loop.next_row - 1], "%s", error_message(transform, status, text));

@@ -28,7 +28,10 @@ struct myco__transform {
     bool has_timed_out; /* The memory error of the last call was raised by the time limit. */
     char timeout_location[LUA_IDSIZE + 16]; /* The file and line at which that happened. */
     lua_State *caller;                      /* The coroutine that runs the steps. Not owned. */
+    const struct myco__blocked_code_reporter *reporter; /* NULL if its thread is not watched. */
 };
+
+void myco__transform_set_caller(struct myco__transform *transform, lua_State *caller);
 
 /* Creates the sandbox. A `memory` or `batch_ms` of 0 selects the default limit. */
 int myco__transform_open(struct myco__transform *transform, struct record_engine *engine,

@@ -201,6 +201,22 @@ changes.each_engine(busted, "paging by keys that MySQL sorts and compares differ
     assert.error_matches(function() assert_reads_all { table = "huge", key = { "id" } } end, "max_sort_length")
   end)
 
+  it("does not skip keys that differ only in case or accents under a collation with several levels", function()
+    if not server():ask("select version()"):find "MariaDB" then return end
+    finally(function() server():ask "drop table levels" end)
+    local similar <const> = "concat(n div 7, repeat('p', 30), elt(n % 7 + 1, 'Áa', 'AA', 'Aa', 'áa', 'aA', 'aá', 'aa'))"
+    local function check(column_type, id)
+      server():ask "drop table if exists levels"
+      create("levels", ("id %s collate utf8mb4_uca1400_as_cs"):format(column_type), id)
+      server():ask "alter table levels add note text default (repeat('x', 500))"
+      assert_reads_all { table = "levels", key = { "id" } }
+    end
+    check("varchar(40)", similar)
+    check("varchar(600)", similar)
+    check("text", "n")
+    assert.error_matches(function() check("text", similar) end, "max_sort_length")
+  end)
+
   it("fails only for keys that it cannot sort if the server rejects a higher max_sort_length", function()
     local sessions <const> = require "connectors.mysql.session"
     local open <const> = sessions.open

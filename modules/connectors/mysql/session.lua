@@ -4,6 +4,7 @@
 local errors <const> = require "connectors.mysql.errors"
 local native <const> = require "mycorrizal.modules.native"
 local poll <const> = require "mycorrizal.io.poll"
+local sort_order <const> = require "connectors.mysql.sort_order"
 
 local M <const> = {}
 
@@ -29,12 +30,6 @@ local STRICT_MODE_SQL <const> = "sql_mode = 'STRICT_ALL_TABLES,NO_AUTO_VALUE_ON_
 local SESSION_SETTINGS_SQL <const> = [[set time_zone = '+00:00', %s autocommit = 1, wait_timeout = 60,
     lock_wait_timeout = 30, innodb_lock_wait_timeout = 30;
   select @@max_allowed_packet, version(), coalesce(database(), ''), @@sql_mode]]
-local SORT_LENGTH_DEFAULT <const>, SORT_LENGTH_MAX <const> = 1024, 32768 -- The maximum covers the longest index key.
-local SORT_BYTES_PER_BYTE <const>, CHARACTER_BYTES_MAX <const> = 8, 4 -- A collation has several weights per character.
-local SORT_LENGTH_SQL <const> =
-  "set max_sort_length = %d, sort_buffer_size = greatest(cast(@@sort_buffer_size as signed), 256 * %d)"
-local SORT_ERROR <const> = "cannot read the rows in key order: several values of %s begin with the same %d characters, "
-  .. "and the server sorts only by these (max_sort_length). Use a shorter key, or add an index that has its order"
 
 -- Waits for the result of the request that was just submitted. Closes the session if the connection is lost.
 local function await_result(self)
@@ -64,19 +59,12 @@ local function set_isolation_level(self)
   return rows, err
 end
 
--- Reads max_sort_length, and returns whether it has changed. A server or a proxy may reject or ignore the setting.
-local function refresh_sort_length(self)
-  local old_length <const>, rows <const> = self.sort_length, self:execute "select @@max_sort_length"
-  self.sort_length = rows and rows[1] and tonumber(rows[1][1]) or SORT_LENGTH_DEFAULT
-  return self.sort_length ~= old_length
-end
-
 local function configure_session(self)
   local rows, err = self:execute(SESSION_SETTINGS_SQL:format(self.keeps_sql_mode and "" or STRICT_MODE_SQL))
   if not rows then return nil, errors.explain(err) end
   self.packet_max, self.is_mariadb = math.tointeger(tonumber(rows[1][1])), rows[1][2]:find "MariaDB" ~= nil
   self.database, self.has_escapes = rows[1][3], not rows[1][4]:find "NO_BACKSLASH_ESCAPES"
-  refresh_sort_length(self)
+  sort_order.refresh_length(self)
   rows, err = set_isolation_level(self)
   if not rows then return nil, errors.explain(err) end
   return true
@@ -165,24 +153,6 @@ function Session:write(parts, rows, from, to, rows_per_item)
   return next_row, matched
 end
 
--- Returns whether a page that ends at the value `literal` of `term` is sorted as `term > literal` compares. If not, it
--- has raised max_sort_length, which slows down every sort, and is therefore left alone for short keys.
-local function is_sorted(self, sql, from, term, literal)
-  local bytes <const> = #(literal:match "x'(%x*)'$" or "") // 2
-  if self.sort_length < math.min(SORT_LENGTH_MAX, SORT_BYTES_PER_BYTE * bytes) then
-    local length <const> = math.min(SORT_LENGTH_MAX, 2 * SORT_BYTES_PER_BYTE * bytes)
-    if self:execute(SORT_LENGTH_SQL:format(length, length)) and refresh_sort_length(self) then return false end
-  end
-  local characters <const> = self.sort_length // CHARACTER_BYTES_MAX
-  if bytes < characters then return true end
-  local plan <const> = self:execute("explain format = traditional " .. sql) -- The column Extra is the 12th or the 10th.
-  if plan and plan[1] and not (plan[1][12] or plan[1][10] or ""):find "filesort" then return true end
-  local rows <const>, err = self:execute(("select 1 from %s where left(%s, %d) = left(%s, %d) and %s <> %s limit 1")
-    :format(from, term, characters, literal, characters, term, literal))
-  if rows and rows[1] then err = { code = 0, state = "22000", message = SORT_ERROR:format(term, characters) } end
-  return rows and not rows[1] or nil, err
-end
-
 --- Runs a query, and reads about `size` bytes of its rows into a batch.
 ---@param sql string
 ---@param size integer
@@ -200,7 +170,7 @@ function Session:page(sql, size, batch, extra_columns, is_float, query)
   if not ok then return nil, err end
   local row_count <const>, key <const>, has_more <const> = self.handle:fill(batch, extra_columns, is_float)
   for i, literal in ipairs(query and key or {}) do
-    ok, err = is_sorted(self, sql, query.from, query.order[i], literal)
+    ok, err = sort_order.check(self, sql, query.from, query.order[i], literal)
     if ok == nil then return nil, err end
     if not ok then
       batch:turn()

@@ -154,6 +154,14 @@ describe("a SQL source without a polling column (`by`)", function()
     end)
   end)
 
+  it("fails if it cannot check a scan that ends before the highest key", function()
+    databases.sqlite:ask "create table unchecked (n integer primary key); insert into unchecked values (1)"
+    local results <const> = { { { "0" } }, { nil, "the disk failed", "EIO" } }
+    with_driver("sqlite", "highest", function() return table.unpack(table.remove(results, 1), 1, 3) end, function()
+      assert.error_matches(function() run("sqlite", { table = "unchecked" }) end, "the disk failed")
+    end)
+  end)
+
   it("runs a PostgreSQL query once to find its highest key, and then twice per page", function()
     -- Advisory locks count the evaluations, because a read-only session cannot write.
     databases.postgres:ask [[create function counted() returns table (n int) language plpgsql as $$ begin

@@ -11,7 +11,7 @@ local M <const> = {}
 
 local BATCH_MAX <const> = 1 << 30
 local SHARED_KEY <const> = "several rows have the same value in %s, so some would be skipped: set `key` to columns "
-  .. "that are unique for each row, and use --from start"
+  .. "that are unique for each row under their collation, and use --from start"
 local WRONG_ORDER <const> = "cannot read the rows in the order of %s, because the database compares these values "
   .. "differently than it sorts them: set `key` or `by` to columns of another type, and use --from start"
 
@@ -102,10 +102,13 @@ end
 
 -- Returns whether the database confirms that the highest key still exists, and is not `after` in another spelling.
 local function is_highest_unread(handle, after, highest)
-  if not deep_equal(handle.driver.highest(handle), highest) then return false end
+  local current, message, code = handle.driver.highest(handle)
+  if not deep_equal(current, highest) or not after then return deep_equal(current, highest), message, code end
   local from <const>, condition <const> = handle.driver.rows_with(handle, highest)
-  local _, after_condition <const> = handle.driver.rows_with(handle, after or highest)
-  return not after or M.exists(handle.session, from, condition .. " and " .. after_condition) == false
+  local _, after_condition <const> = handle.driver.rows_with(handle, after)
+  local is_read
+  is_read, message, code = M.exists(handle.session, from, condition .. " and " .. after_condition)
+  return is_read == false, message, code
 end
 
 -- Reads a page, and fails instead of skipping or repeating rows. Each page must advance, and must have all rows with
@@ -113,16 +116,18 @@ end
 local function read_checked_page(handle, after, stop, bound, highest)
   local driver <const>, fields <const> = handle.driver, handle.driver.key_fields(handle)
   local row_count, key, has_more = driver.page(handle, after, stop, bound, highest)
-  local ends_early <const> = row_count == 0 and highest and not handle.options.by and after == handle.last_key
-    and is_highest_unread(handle, after, highest)
+  local ends_early, rows, message, code
+  if row_count == 0 and highest and not handle.options.by and after == handle.last_key then
+    ends_early, message, code = is_highest_unread(handle, after, highest)
+    if message then return nil, message, code end
+  end
   if ends_early then row_count, key, has_more = driver.page(handle, after, stop, bound, highest) end -- Avoids a race.
   if ends_early and row_count == 0 or row_count and row_count > 0 and deep_equal(key, after) then
     return nil, WRONG_ORDER:format(table.concat(fields, ", ")), "EINVAL"
   end
   handle.last_key = key
   if not row_count or row_count == 0 or handle.is_unique or has_more == false then return row_count, key, has_more end
-  local rows <const>, message, code =
-    handle.session:query(("select count(*) from %s where %s"):format(driver.rows_with(handle, key)))
+  rows, message, code = handle.session:query(("select count(*) from %s where %s"):format(driver.rows_with(handle, key)))
   if not rows then return nil, message, code end
   local count <const> = math.max(1, tonumber(rows[1][1]))
   local first_row <const> = row_count - count + 1 -- The page has all these rows if they begin here.

@@ -143,22 +143,21 @@ static bool may_lack_records(const struct myco_shard *shard)
 }
 
 /* Returns a new epoch's first offset. Offsets are also versions, and must not be reused. Below
- * level DISK the primary may lack acknowledged records, so it skips to a reserved range. */
+ * level DISK the primary may lack acknowledged records, so it skips to a reserved range. At any
+ * level, an earlier incarnation may have used offsets that neither the log nor Raft remembers. */
 static uint64_t epoch_first_offset(const struct myco_shard *shard)
 {
     const struct myco_replica_set *set = &shard->set;
     uint64_t offset = shard->log.last + 1;
     if (set->offset_limit == 0) {
         if (may_lack_records(shard)) offset += MYCO__OFFSET_GAP_AFTER_LOST_WRITES;
-        /* A restored cache has no reserved offsets yet. Skip those used before the restore. */
-        uint64_t incarnation = set->epoch >> MYCO__INCARNATION_SHIFT;
-        if (shard->options.level != MYCO_LEVEL_DISK && incarnation > 1 &&
-            offset < myco_incarnation_first_log_offset(incarnation))
-            offset = myco_incarnation_first_log_offset(incarnation);
     } else if (shard->options.level != MYCO_LEVEL_DISK &&
                offset + MYCO_RESERVED_OFFSETS <= set->offset_limit) {
         offset = set->offset_limit - MYCO_RESERVED_OFFSETS + 1;
     }
+    uint64_t incarnation = set->epoch >> MYCO__INCARNATION_SHIFT;
+    if (incarnation > 1 && offset < myco_incarnation_first_log_offset(incarnation))
+        offset = myco_incarnation_first_log_offset(incarnation);
     return offset > set->offset_floor ? offset : set->offset_floor;
 }
 

@@ -44,7 +44,7 @@
 /* How many log offsets a shard reserves through consensus at a time, so that none is reused. */
 #define MYCO_RESERVED_OFFSETS (UINT64_C(1) << 24)
 
-/* Returns the first log offset after a restore, which is above all offsets used before it. */
+/* Returns the first log offset of an incarnation, which is above those of all earlier ones. */
 static inline uint64_t myco_incarnation_first_log_offset(uint64_t incarnation)
 {
     return (incarnation & 0xfffff) << 40;

@@ -72,3 +72,16 @@ uint64_t myco_shard_epoch_at(const struct myco_shard *shard, uint64_t offset)
 {
     return myco__log_epoch_at(&shard->log, offset);
 }
+
+uint64_t myco_shard_end_before_skipping(const struct myco_shard *shard, uint64_t offset)
+{
+    const struct myco__log *log = &shard->log;
+    /* If earlier epochs are forgotten, it is unknown what came before the first one. */
+    for (size_t i = is_epoch_forgotten(log, 0); i < log->epoch_count; i++) {
+        const struct myco__epoch_range *range = &log->epochs[i];
+        uint64_t incarnation = range->epoch >> MYCO__INCARNATION_SHIFT;
+        if (range->first > offset && range->first == myco_incarnation_first_log_offset(incarnation))
+            return i ? log->epochs[i - 1].last : 0;
+    }
+    return log->last;
+}

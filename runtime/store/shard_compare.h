@@ -29,3 +29,6 @@ uint64_t myco_shard_conflicting_node(const struct myco_shard *shard);
 
 /* Returns the epoch of the log's record at `offset`, or 0 if there is none or it is too old. */
 uint64_t myco_shard_epoch_at(const struct myco_shard *shard, uint64_t offset);
+/* Returns where the log ended when it skipped `offset` to begin a new incarnation's offsets, or
+ * its last offset if it did not. */
+uint64_t myco_shard_end_before_skipping(const struct myco_shard *shard, uint64_t offset);

@@ -26,6 +26,11 @@ describe("after quorum loss, a recovered node with older data than the backup", 
     assert.equal(0, ran.status, ran.err)
   end
 
+  local function put(name, septum)
+    local script <const> = 'return (assert(mycel:septum("%s"):put("k", "v", { timeout = 20 })))'
+    return math.tointeger(tonumber(pulse(cluster, name, "-e", script:format(septum))))
+  end
+
   local function restore()
     cluster:stop("c", "sigkill")
     helper.remove(cluster.nodes.c.data)
@@ -34,7 +39,7 @@ describe("after quorum loss, a recovered node with older data than the backup", 
   end
 
   -- While c is down, `orders` and `carts` grow from 5 to 20 keys, and `later` is created. Then a and b are lost.
-  local function recover(url)
+  local function recover(url, while_down)
     cluster = cluster_module.new({ "a", "b", "c" }, { expect = 3 })
     store = url or ("file:%s/store"):format(cluster.folder)
     cluster.options.args = { "--store", store }
@@ -55,6 +60,7 @@ describe("after quorum loss, a recovered node with older data than the backup", 
     end
     create("a", "later", "object", "1")
     matrix.fill(cluster, "a", "later", 20)
+    if while_down then while_down() end
     pulse(cluster, "a", "backup", "now")
     for _, name in ipairs { "a", "b" } do cluster:stop(name, "sigkill") end
     run("recover", "--data", cluster.nodes.c.data, "--lost", "a,b")
@@ -98,6 +104,18 @@ describe("after quorum loss, a recovered node with older data than the backup", 
     restore()
     assert.same({ 2, 20 }, { count "fresh", count "orders" })
     assert.matches("that this cluster no longer has", cluster:log("c"), 1, true)
+  end)
+
+  it("assigns no lost version again, in a septum that it has or in one that it creates again", function()
+    local lost
+    recover(nil, function()
+      lost = { orders = put("a", "orders"), later = put("a", "later") }
+    end)
+    helper.remove(cluster.folder .. "/store/m")
+    cluster:start({ "c" }, { expect = false })
+    create("c", "later", "object", "0")
+    assert.is_true(put("c", "orders") > lost.orders)
+    assert.is_true(put("c", "later") > lost.later)
   end)
 
   -- `recover` increments the cluster's incarnation without contacting the store. Until the first manifest is written,

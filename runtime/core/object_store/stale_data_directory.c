@@ -132,7 +132,8 @@ static const struct store_shard *backup_before_recovery(const struct core_replic
         return NULL;
     bool is_claimed = rollback->epoch < MYCO_EPOCH(state->store.claimed_incarnation, 0);
     /* A restored log starts above all offsets of its backup (load_shard.c, restored_offset()). */
-    bool is_restored = myco_shard_last_offset(replica->shard) > (shard->offset | UINT32_MAX);
+    uint64_t end = myco_shard_end_before_skipping(replica->shard, shard->offset);
+    bool is_restored = end > (shard->offset | UINT32_MAX);
     bool loss_accepted = shard->offset < myco_shard_replica_set(replica->shard)->offset_floor;
     return is_claimed || is_restored || loss_accepted ? NULL : shard;
 }
@@ -153,7 +154,8 @@ static bool lacks_backup_before_recovery(const struct core_replica *replica)
     const struct store_shard *shard = backup_before_recovery(replica);
     if (!shard || backup_may_move_end_back(replica->core, replica->septum)) return false;
     uint64_t epoch = myco_shard_epoch_at(replica->shard, shard->offset);
-    return epoch ? epoch != shard->epoch : myco_shard_last_offset(replica->shard) < shard->offset;
+    if (epoch) return epoch != shard->epoch;
+    return myco_shard_end_before_skipping(replica->shard, shard->offset) < shard->offset;
 }
 
 static bool is_behind_backup(const struct core_replica *replica)

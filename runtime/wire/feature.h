@@ -159,7 +159,9 @@
     X(LEASE_BLOCKS, 74, 1, "lease_blocks",                                                         \
         "Gives each renewal of a diskless cluster's store lease a constant cost")                  \
     X(FORGET_NAMES, 75, 1, "forget_names",                                                         \
-        "Lets the cluster forget unused elections, and adds the septum option fence_idle")
+        "Lets the cluster forget unused elections, and adds the septum option fence_idle")         \
+    X(RISING_VERSIONS, 76, 1, "rising_versions",                                                   \
+        "Keeps versions rising when a restore replaces a septum, or the store is claimed")
 
 enum myco_feature {
 #define X(symbol, bit, built, name, doc) MYCO_FEATURE_##symbol = bit,

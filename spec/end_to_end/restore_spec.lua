@@ -39,6 +39,32 @@ it("a cluster that was restored from a backup can be restored again, into anothe
   helper.remove(folder)
 end)
 
+it("a septum that a restore replaces continues above its versions, also after a resharding", function()
+  local folder = helper.new_folder()
+  local node = helper.start_node(folder, "--store", "file:" .. folder .. "/store")
+  finally(function()
+    node.process:kill("sigkill")
+    node.process:wait_end()
+    helper.remove(folder)
+  end)
+  local function pulse(...)
+    local ran = helper.pulse(node, { ... })
+    assert.equal(0, ran.status, ran.err)
+    return ran.out
+  end
+  local function put() return tonumber(pulse("-e", 'return (assert(mycel:septum("carts"):put("k", "v")))')) end
+
+  pulse("septum", "create", "carts", "--level", "object", "--hyphae", "1")
+  put()
+  local at = json.decode(pulse("backup", "list", "--json"):match("([^\n]+)\n$")).time
+  for round = 1, 3 do
+    if round == 3 then pulse("septum", "reshard", "carts", "--shards", "2") end
+    local replaced = put()
+    pulse("restore", "--at", at, "--septum", "carts", "--force")
+    assert.is_true(put() > replaced, "round " .. round)
+  end
+end)
+
 -- The store has no ownership record (claim) for the current incarnation if the cluster was recovered from quorum loss,
 -- or was first started without a store. Would catch: a restore that requires that record.
 for what, begin in pairs {

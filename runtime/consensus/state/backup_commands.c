@@ -99,13 +99,19 @@ int myco__apply_septum_restore(struct myco__apply_context *apply)
     if (!replaced_septum && state->septum_count >= MYCO_SEPTA_MAX)
         return myco__reject(apply, MYCO_ETOOBIG,
             "too many septa: a cluster can have 1,024 septa and streams. Delete some");
+    /* The first epoch of each new shard reserves its offsets above this limit. */
+    uint64_t offset_limit = 0;
+    if (replaced_septum && myco_state_feature(state, MYCO_FEATURE_RISING_VERSIONS))
+        offset_limit = myco__septum_highest_used_offset(state, replaced_septum);
     if (replaced_septum) myco__state_septum_remove(state, replaced_septum);
     struct myco_septum_record *septum = myco__state_septum_add(state, name, &options);
     septum->source = source;
     septum->reshard_count = reshard_count;
     if (has_sharding) septum->sharding = myco_sharding_read(&sharding, options.shard_count);
-    for (uint32_t shard_index = 0; shard_index < options.shard_count; shard_index++)
+    for (uint32_t shard_index = 0; shard_index < options.shard_count; shard_index++) {
         septum->shards[shard_index].from_store = true;
+        septum->shards[shard_index].set.offset_limit = offset_limit;
+    }
     apply->result->value = septum->id;
     myco__notify_septum_changed(state, septum);
     return 0;

@@ -110,6 +110,8 @@ void myco__shard_next_epoch(struct myco_state *state, const struct myco_septum_r
 /* Returns the lowest log offset, at least `floor`, that the shard has certainly never used. */
 uint64_t myco__shard_first_unused_offset(
     const struct myco_state *state, const struct myco_shard_record *shard, uint64_t floor);
+uint64_t myco__septum_highest_used_offset(
+    const struct myco_state *state, const struct myco_septum_record *septum);
 /* Moves the shard to an unused log offset of at least `floor`, and reserves offsets from there. */
 void myco__shard_raise_offset_floor(
     const struct myco_state *state, struct myco_shard_record *shard, uint64_t floor);

@@ -46,6 +46,15 @@ uint64_t myco__shard_first_unused_offset(
     return max_u64(floor, (highest_used_offset(state, shard) | UINT32_MAX) + 1);
 }
 
+uint64_t myco__septum_highest_used_offset(
+    const struct myco_state *state, const struct myco_septum_record *septum)
+{
+    uint64_t highest = 0;
+    for (uint32_t i = 0; i < septum->options.shard_count; i++)
+        highest = max_u64(highest, highest_used_offset(state, &septum->shards[i]));
+    return highest;
+}
+
 void myco__shard_raise_offset_floor(
     const struct myco_state *state, struct myco_shard_record *shard, uint64_t floor)
 {

@@ -209,17 +209,20 @@ void core_backup_schedule_loads(struct core_backup *backup)
 }
 
 /* Returns the offset at which the restored log continues. It is far above any offset that the lost
- * cluster can have used, even in writes never uploaded, so that key versions never repeat. */
+ * cluster can have used, even in writes never uploaded, so that key versions never repeat. The
+ * shard's newest reservation also begins above the offsets of a septum that it replaces. */
 static uint64_t restored_log_offset(const struct backup_load *load)
 {
     const struct myco_state *state = load->backup->core->state;
     uint64_t end_offset =
         load->section_count ? load->sections[load->section_count - 1].section.to : 0;
     uint64_t next_epoch_offset = (end_offset | UINT32_MAX) + 1;
-    uint64_t offset_floor =
-        myco_state_septum(state, load->septum)->shards[load->shard].set.offset_floor;
-    if (!offset_floor) offset_floor = myco_incarnation_first_log_offset(state->incarnation);
-    return next_epoch_offset > offset_floor ? next_epoch_offset : offset_floor;
+    const struct myco_replica_set *set =
+        &myco_state_septum(state, load->septum)->shards[load->shard].set;
+    if (set->offset_floor) return max_u64(next_epoch_offset, set->offset_floor);
+    uint64_t first_offset = max_u64(myco_incarnation_first_log_offset(state->incarnation),
+        saturating_sub(set->offset_limit, MYCO_RESERVED_OFFSETS));
+    return max_u64(next_epoch_offset, first_offset);
 }
 
 static bool awaits_septum_admission(const struct backup_load *load, const struct backup_load *first)

@@ -485,11 +485,15 @@ static int fail_uploads(unsigned host, char kind, const char *key)
     return kind == 'p' && has_prefix(key, "d/") ? MYCO_EUNAVAILABLE : 0;
 }
 
-/* Each restore raises the offsets, so the last one has a source that ends above the new floor. */
+/* Each restore raises the offsets, so the last one has a source that ends above the new floor. With
+ * the feature rising_versions, that happens only if the restore replaces no septum. */
 static void test_abandoned_septum_restore(unsigned key_count, bool restarts)
 {
     struct reply reply = {0};
-    cluster_start(1, 1, SHARED_STORE);
+    cluster_create(1, 1, SHARED_STORE);
+    myco_features_add(&cluster.nodes[0].options.hidden_features, MYCO_FEATURE_RISING_VERSIONS);
+    add_node(0);
+    run_for(2000);
     put_keys(0, create_septum("orders", "kind=durable hyphae=1 level=disk"), 0, KEY_COUNT, 1);
     uint64_t source_end = 0;
     for (unsigned i = 0; i < 6; i++) {

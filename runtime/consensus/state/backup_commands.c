@@ -8,6 +8,20 @@ void myco_command_store(struct myco_buf *out, enum myco_store_action action, uin
     myco_buf_u64(out, incarnation);
 }
 
+/* The cluster may have given up later writes, so each shard moves to the new incarnation's offsets
+ * with a new epoch. A shard that is loading or incomplete must keep its epoch. */
+static void begin_shard_epochs(struct myco_state *state)
+{
+    MYCO_STATE_EACH_SHARD (at, state) {
+        if (at.septum->is_hidden || !at.shard->set.primary || at.shard->from_store ||
+            myco_shard_is_incomplete(at.shard))
+            continue;
+        myco__shard_next_epoch(state, at.septum, at.shard);
+        at.shard->set.version++;
+        if (state->events.on_shard) state->events.on_shard(at.septum, at.index, state->events.data);
+    }
+}
+
 /* Adopts the incarnation under which the cluster took over the object store. The backup coordinator
  * gets a new epoch, so that its manifests sort after all others in that store. */
 static int claim_store(struct myco__apply_context *apply, uint64_t incarnation)
@@ -19,6 +33,7 @@ static int claim_store(struct myco__apply_context *apply, uint64_t incarnation)
     state->incarnation = incarnation;
     state->store = (struct myco_store_ownership_record){
         .bound_incarnation = incarnation, .claimed_incarnation = incarnation};
+    if (myco_state_feature(state, MYCO_FEATURE_RISING_VERSIONS)) begin_shard_epochs(state);
     struct myco_election_record *election = myco_state_election(state, "mycel");
     if (!election || !election->holder) return 0;
     election->epoch = myco__state_allocate_epoch(state);

@@ -1,6 +1,7 @@
 /* Key versions on three simulated nodes. Catches a version that is assigned again after a shard has
- * lost its log, an offset that was not reserved, and a restarted primary that discards a longer
- * log. */
+ * lost its log or the cluster has continued from older data, an offset that was not reserved, and a
+ * restarted primary that discards a longer log. */
+#include "core/election/election.h"
 #include "core/shards/replicas.h"
 #include "core_kit.h"
 #include "env/sim/disk_damage.h"
@@ -215,6 +216,44 @@ static void test_longer_log_outside_the_set(void)
     stop_cluster();
 }
 
+static void claim_store(void)
+{
+    struct reply reply = {0};
+    struct myco_buf body = {0};
+    myco_command_store(&body, MYCO_STORE_CLAIM, core_of(0)->state->incarnation + 1);
+    myco_core_submit(core_of(0), MYCO_COMMAND_STORE, &body, WAIT_MS / 2, on_reply, &reply);
+    await(is_done, &reply, "a claim");
+    if (reply.status) bail_out("claim: %s", myco_errname(reply.status));
+    myco_sim_run_for(world.trio.sim, 100);
+}
+
+/* All disks return to an earlier state, and the operator keeps that state by claiming the store. */
+static void test_claim_with_older_data(const char *spec)
+{
+    start_cluster(5, spec);
+    struct myco_sim *sim = world.trio.sim;
+    struct myco_sim_disk_image *older[CORE_TRIO];
+    put(primary());
+    for (unsigned i = 0; i < CORE_TRIO; i++)
+        older[i] = myco_sim_disk_copy_image(myco_sim_disk(sim, i));
+    uint64_t lost = 0;
+    for (unsigned round = 0; round < 3; round++) {
+        restart_all();
+        lost = put(primary());
+    }
+    for (unsigned i = 0; i < CORE_TRIO; i++) myco_sim_crash_kind(sim, i, MYCO_SIM_KILL);
+    for (unsigned i = 0; i < CORE_TRIO; i++) {
+        myco_sim_disk_roll_back(myco_sim_disk(sim, i), older[i], "");
+        myco_sim_disk_image_free(older[i]);
+    }
+    for (unsigned i = 0; i < CORE_TRIO; i++) myco_sim_start(sim, i);
+    uint64_t kept = stored_version();
+    claim_store();
+    is_int(stored_version(), kept, "%s: a claim keeps the data", spec);
+    ok(put(primary()) > lost, "after the claim, versions are higher than the given-up ones");
+    stop_cluster();
+}
+
 int main(void)
 {
     test_lost_log("kind=cache hyphae=1 replicas=1");
@@ -222,5 +261,7 @@ int main(void)
     test_limit();
     test_upgrade();
     test_longer_log_outside_the_set();
+    test_claim_with_older_data("kind=cache hyphae=1 replicas=1");
+    test_claim_with_older_data("kind=durable hyphae=1 replicas=1");
     return plan_done();
 }

@@ -95,6 +95,44 @@ describe("after quorum loss, a recovered node with older data than the backup", 
     assert.equal(21, count "orders")
   end)
 
+  for what, commands in pairs {
+    resharding = { { "septum", "reshard", "idle", "--shards", "2" } },
+    restore = { { "restore", "--at", "0s", "--septum", "idle", "--force" } },
+    ["re-creation"] = { { "septum", "delete", "idle", "--yes" }, { "septum", "create", "idle", "--level", "object" } },
+  } do
+    it(("exits at every start if it missed a septum's %s, and leaves the backup intact"):format(what), function()
+      recover(nil, function()
+        for _, command in ipairs(commands) do pulse(cluster, "a", table.unpack(command)) end
+        matrix.fill(cluster, "a", "idle", 20)
+      end)
+      for _ = 1, 2 do
+        cluster:spawn("c", { expect = false })
+        assert.not_equal(0, cluster:wait_end("c"))
+      end
+      assert.matches("septum=idle", cluster:log("c"), 1, true)
+      assert.matches("older than the cluster's backup", cluster:log("c"), 1, true)
+      restore()
+      assert.equal(20, count "idle")
+    end)
+  end
+
+  it("can be forced to keep the older data of a septum whose resharding it missed", function()
+    recover(nil, function()
+      pulse(cluster, "a", "septum", "reshard", "idle", "--shards", "2")
+      matrix.fill(cluster, "a", "idle", 20)
+    end)
+    run("restore", "--at", "0s", "--force", "--store", store)
+    cluster:start({ "c" }, { expect = false })
+    assert.equal(5, count "idle")
+    for _, septum in ipairs { "orders", "carts" } do
+      pulse(cluster, "c", "hypha", "accept-loss", septum, "--all-lost")
+      assert.equal(20, count(septum))
+    end
+    pulse(cluster, "c", "backup", "claim")
+    restore()
+    assert.equal(5, count "idle")
+  end)
+
   it("does not confuse a newly created septum with a backed-up septum that was created while the "
     .. "node was down", function()
     recover()

@@ -6,8 +6,9 @@
  * verified or the object store is unreachable. In the latter case the check runs later, and until
  * then the node uploads nothing, acknowledges no write at level=object, and writes no manifest.
  *
- * After `mycorrizal recover`, the node may well be behind the backup, so it does not fail. Shards
- * that are behind wait for an operator, who can load them from the backup. */
+ * After `mycorrizal recover`, the node may well be behind the backup, so it fails only if a
+ * septum has been replaced. Shards that are behind wait for an operator, who can load them from the
+ * backup. */
 #include "core/member/member.h"
 #include "core/object_store/manifest_source.h"
 #include "core/object_store/same_store_proof.h"
@@ -65,21 +66,40 @@ static void remember_stored_manifest(
     }
 }
 
+/* Reports a septum of the backup if the recovered cluster lacks it. A resharding, a restore or a
+ * re-creation gives a name a higher ID, whose backup the shards of the old ID must not replace. */
+static void report_unknown_septum(struct myco_core *core, const struct myco_septum_record *saved,
+    const struct myco_manifest *manifest)
+{
+    const struct myco_septum_record *local = myco_state_septum_named(core->state, saved->name);
+    /* `mycorrizal restore` detaches the backup with a manifest whose epoch has the counter 1. */
+    if (local && local->id < saved->id && manifest->epoch % MYCO_EPOCH(1, 0) > 1) {
+        MYCO_ERROR(core->env->log, "mycel",
+            "a septum was resharded, restored or created again while this node was down, so only "
+            "the backup has its data",
+            "septum=%s", saved->name);
+        fail_stale_data_directory(core);
+    } else if (myco_state_septum_is_deleted(core->state, saved->id)) {
+        MYCO_WARN(core->env->log, "mycel",
+            "the backup from before `mycorrizal recover` contains a septum (bucket) that this "
+            "cluster no longer has. To get it back, run `pulse restore --septum` with a time "
+            "before the recovery",
+            "septum=%s", saved->name);
+    }
+}
+
 static void report_unknown_septa(struct myco_core *core, const struct myco_manifest *manifest)
 {
-    uint32_t deleted_count = 0;
     if (manifest->cluster != core->state->cluster ||
         manifest->incarnation >= core->state->incarnation ||
         core_store_is_manifest_stale(core, manifest))
         return;
-    for (uint32_t i = 0; i < manifest->shard_count; i++)
-        deleted_count += myco_state_septum_is_deleted(core->state, manifest->shards[i].septum);
-    if (deleted_count)
-        MYCO_WARN(core->env->log, "mycel",
-            "the backup from before `mycorrizal recover` contains septa (buckets) that this "
-            "cluster no longer has. To get them back, run `pulse restore --septum` with a time "
-            "before the recovery",
-            "shards=%u", deleted_count);
+    struct myco_state *saved =
+        myco_state_from_definitions(myco_buf_as_slice(&manifest->definitions));
+    for (uint32_t i = 0; i < saved->septum_count; i++)
+        if (saved->septa[i]->options.kind == MYCO_SEPTUM_DURABLE)
+            report_unknown_septum(core, saved->septa[i], manifest);
+    myco_state_free(saved);
 }
 
 /* Skips the rollback check if the manifest is corrupt or undecryptable: its writer reports that. */

@@ -116,6 +116,37 @@ describe("a cluster with a backup", function()
     assert.equal(5, count("later"))
   end)
 
+  for what, raise_incarnation in pairs {
+    ["pulse backup claim"] = function() pulse(cluster, "a", "backup", "claim") end,
+    ["mycorrizal recover"] = function()
+      cluster:stop("a")
+      assert.equal(0, helper.run({ "recover", "--data", cluster.nodes.a.data }).status)
+      cluster:start { "a" }
+    end,
+  } do
+    it("fails to start from a data directory that was copied before " .. what, function()
+      start { "a" }
+      snapshot()
+      raise_incarnation()
+      matrix.fill(cluster, "a", "orders", 20)
+      kill_all()
+      roll_back()
+      for _ = 1, 2 do refuses_to_run() end
+      restore()
+      assert.equal(20, count())
+    end)
+  end
+
+  it("admits a node that was down during pulse backup claim", function()
+    start { "a", "b", "c" }
+    cluster:stop("c", "sigkill")
+    helper.wait_until("the claim", 30, function() return cluster:pulse("a", "backup", "claim").status == 0 end)
+    cluster:start { "c" }
+    cluster:stop("b")
+    matrix.fill(cluster, "c", "orders", 20)
+    assert.not_matches(OLDER, cluster:log("c"), 1, true)
+  end)
+
   it("runs on an outdated data directory while the object store is unreachable, "
     .. "and exits once the store is back", function()
     if s3_module.why_not() then return pending(s3_module.why_not()) end

@@ -121,6 +121,7 @@ static void on_manifest(int status, const char *message, struct myco_manifest *m
         report_unknown_septa(store->core, manifest);
     }
     rollback->is_read = true;
+    rollback->read_ms = myco_now_ms(store->core->env);
     core_store_proof_tick(store->core);
 }
 
@@ -134,6 +135,25 @@ static bool is_own_backup(const struct myco_core *core)
     const struct store_rollback_check *rollback = &core->store_check->rollback;
     return rollback->cluster == core->state->cluster &&
            rollback->incarnation == core->state->incarnation;
+}
+
+/* Returns whether this cluster wrote the manifest after a claim or a recovery that this node has
+ * not applied. The manifests of `mycorrizal restore` do not count: their epoch counter is 1. */
+static bool lacks_incarnation_of_backup(const struct myco_core *core)
+{
+    const struct store_rollback_check *rollback = &core->store_check->rollback;
+    return rollback->cluster == core->state->cluster &&
+           rollback->incarnation > core->state->incarnation &&
+           rollback->epoch % MYCO_EPOCH(1, 0) > 1;
+}
+
+/* Returns whether this node has applied all that was committed before it read the manifest. A lease
+ * proves that, if it was requested later. */
+static bool has_caught_up_since_read(struct myco_core *core)
+{
+    uint64_t elapsed_ms = myco_now_ms(core->env) - core->store_check->rollback.read_ms;
+    uint64_t lease_ms = core->state->lease.longest_running_lease_ms;
+    return core->joined && elapsed_ms > 2 * lease_ms && core_has_lease_or_sleeps(core);
 }
 
 /* Returns the shard's backup from before `mycorrizal recover`, if the replica should have all of
@@ -212,6 +232,7 @@ bool core_store_allows_serving(struct core_replica *replica, bool replica_is_off
             shard->epoch_before_manifest_read = myco_shard_replica_set(replica->shard)->epoch;
         return true;
     }
+    if (lacks_incarnation_of_backup(core)) return false;
     if (!is_behind_backup(replica) && !lacks_backup_before_recovery(replica)) return true;
     /* Do not fail if an offline replica may have the records, or if a newer primary may exist. */
     if (!replica_is_offline && core_has_lease_or_sleeps(core)) fail_on_backup_ahead(replica);
@@ -239,9 +260,11 @@ static void check_serving_shards_for_rollback(struct core_store *store)
 void store_rollback_check_tick(struct core_store *store)
 {
     struct store_rollback_check *rollback = &store->rollback;
-    if (!needs_rollback_check(store->core) || rollback->is_checked || rollback->reading) return;
-    if (rollback->is_read) {
-        check_serving_shards_for_rollback(store);
+    if (!needs_rollback_check(store->core) || rollback->reading) return;
+    if (rollback->is_read && lacks_incarnation_of_backup(store->core)) {
+        if (has_caught_up_since_read(store->core)) fail_stale_data_directory(store->core);
+    } else if (rollback->is_read) {
+        if (!rollback->is_checked) check_serving_shards_for_rollback(store);
     } else if (myco_now_ms(store->core->env) >= rollback->retry_at_ms) {
         rollback->reading = true;
         backup_fetch_manifest(store->core, 0, 0, on_manifest, store);

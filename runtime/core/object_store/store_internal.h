@@ -90,7 +90,7 @@ struct store_shard {
 /* The newest manifest, which this node reads after a restart to detect outdated local data. */
 struct store_rollback_check {
     bool reading, is_read, is_checked;
-    uint64_t retry_at_ms;
+    uint64_t retry_at_ms, read_ms;
     struct store_failure_streak read_failure;
     uint64_t cluster, incarnation, epoch;
     uint64_t max_septum_id;        /* The highest septum ID in the manifest. */

@@ -116,6 +116,20 @@ describe("after quorum loss, a recovered node with older data than the backup", 
     end)
   end
 
+  it("exits if it missed both a claim and the resharding of its only septum", function()
+    recover(nil, function()
+      for _, septum in ipairs { "orders", "carts" } do pulse(cluster, "a", "septum", "delete", septum, "--yes") end
+      pulse(cluster, "a", "backup", "claim")
+      pulse(cluster, "a", "septum", "reshard", "idle", "--shards", "2")
+      matrix.fill(cluster, "a", "idle", 20)
+    end)
+    cluster:spawn("c", { expect = false })
+    assert.not_equal(0, cluster:wait_end("c"))
+    assert.matches("septum=idle", cluster:log("c"), 1, true)
+    restore()
+    assert.equal(20, count "idle")
+  end)
+
   it("can be forced to keep the older data of a septum whose resharding it missed", function()
     recover(nil, function()
       pulse(cluster, "a", "septum", "reshard", "idle", "--shards", "2")

@@ -72,14 +72,19 @@ static void report_unknown_septum(struct myco_core *core, const struct myco_sept
     const struct myco_manifest *manifest)
 {
     const struct myco_septum_record *local = myco_state_septum_named(core->state, saved->name);
+    bool is_earlier = manifest->incarnation < core->state->incarnation;
+    bool is_unknown = myco_state_septum_is_deleted(core->state, saved->id);
+    /* A survivor that missed a claim recovers into that claim's incarnation. Unlike a node that
+     * merely lags, it has skipped the new ID. */
+    bool is_replaced = local && local->id < saved->id && (is_earlier || is_unknown);
     /* `mycorrizal restore` detaches the backup with a manifest whose epoch has the counter 1. */
-    if (local && local->id < saved->id && manifest->epoch % MYCO_EPOCH(1, 0) > 1) {
+    if (is_replaced && manifest->epoch % MYCO_EPOCH(1, 0) > 1) {
         MYCO_ERROR(core->env->log, "mycel",
             "a septum was resharded, restored or created again while this node was down, so only "
             "the backup has its data",
             "septum=%s", saved->name);
         fail_stale_data_directory(core);
-    } else if (myco_state_septum_is_deleted(core->state, saved->id)) {
+    } else if (is_earlier && is_unknown) {
         MYCO_WARN(core->env->log, "mycel",
             "the backup from before `mycorrizal recover` contains a septum (bucket) that this "
             "cluster no longer has. To get it back, run `pulse restore --septum` with a time "
@@ -91,7 +96,7 @@ static void report_unknown_septum(struct myco_core *core, const struct myco_sept
 static void report_unknown_septa(struct myco_core *core, const struct myco_manifest *manifest)
 {
     if (manifest->cluster != core->state->cluster ||
-        manifest->incarnation >= core->state->incarnation ||
+        manifest->incarnation > core->state->incarnation ||
         core_store_is_manifest_stale(core, manifest))
         return;
     struct myco_state *saved =

@@ -27,7 +27,7 @@ local text <const> = require "mycorrizal.text"
 ---@field private on_cancel fun()?
 ---@field private cancelled string? The reason.
 ---@field private is_cancelled_by_parent boolean?
----@field private is_joined_by_parent boolean?
+---@field private parent_joiners integer? How many of its joiners are its parent, or descend from that.
 ---@field private has_lost_child boolean? Its cancellation has ended a child that it did not wait for.
 ---@field private joined boolean? Its error is not reported, because other code handles it.
 ---@field private aborted string? The message of the abort that ended it, or a task that it waited for.
@@ -114,7 +114,7 @@ local function report_unfinished(task)
   local parent = task.parent
   if task.joined then return end
   if task.status == "cancelled" then
-    if task.is_cancelled_by_parent and not task.is_joined_by_parent then parent.has_lost_child = true end
+    if task.is_cancelled_by_parent and (task.parent_joiners or 0) == 0 then parent.has_lost_child = true end
   elseif (task.joiners or 0) > 0 then
     return
   elseif parent then
@@ -333,6 +333,7 @@ local Join <const> = {
     local task <const> = join.task
     if task.status ~= "running" or task.cancelled then return end
     task.joiners = task.joiners - 1
+    if join.is_by_parent then task.parent_joiners = task.parent_joiners - 1 end
     for i = #task.on_end, 1, -1 do
       if task.on_end[i] == join.callback then return table.remove(task.on_end, i) end
     end
@@ -351,9 +352,9 @@ function Task:join()
   if self.status == "running" then
     local joiner = waiting_task() -- The parent may join through a child of its own, as in deadline().
     while joiner and joiner ~= self.parent do joiner = joiner.parent end
-    self.is_joined_by_parent = self.is_joined_by_parent or joiner ~= nil
+    if joiner then self.parent_joiners = (self.parent_joiners or 0) + 1 end
     self.joiners = (self.joiners or 0) + 1
-    local join <close> = setmetatable({ task = self }, Join)
+    local join <close> = setmetatable({ task = self, is_by_parent = joiner ~= nil }, Join)
     scheduler.await(start_join, join)
   end
   if self.aborted then inherit_abort(self) end

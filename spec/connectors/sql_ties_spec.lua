@@ -205,14 +205,15 @@ changes.each_engine(busted, "paging by keys that MySQL sorts and compares differ
     if not server():ask("select version()"):find "MariaDB" then return end
     finally(function() server():ask "drop table levels" end)
     local similar <const> = "concat(n div 7, repeat('p', 30), elt(n % 7 + 1, 'Áa', 'AA', 'Aa', 'áa', 'aA', 'aá', 'aa'))"
-    local function check(column_type, id)
+    local function check(column_type, id, collation)
       server():ask "drop table if exists levels"
-      create("levels", ("id %s collate utf8mb4_uca1400_as_cs"):format(column_type), id)
+      create("levels", ("id %s collate utf8mb4_%s"):format(column_type, collation or "uca1400_as_cs"), id)
       server():ask "alter table levels add note text default (repeat('x', 500))"
       assert_reads_all { table = "levels", key = { "id" } }
     end
     check("varchar(40)", similar)
     check("varchar(600)", similar)
+    check("varchar(600)", "concat(n div 4, repeat('p', 30), elt(n % 4 + 1, 'aa', 'aá', 'áa', 'áá'))", "thai_520_w2")
     check("text", "n")
     assert.error_matches(function() check("text", similar) end, "max_sort_length")
   end)

@@ -14,7 +14,7 @@ local LENGTH_SQL <const> =
 local LEVELS_SQL <const> = [[select v <= concat($value, 'a') and v <= concat($value, 'A')
   from (select $term as v, 0 as n from $from where false union all select concat($value, 'Á'), 1
     union all select concat($value, 'A'), 2 union all select concat($value, 'a'), 3) probe order by v, n limit 1]]
-local HAS_LEVELS_SQL <const> = "select collation(max($term)) rlike 'uca1400.*_(as_ci|cs)$' from $from where false"
+local HAS_LEVELS_SQL <const> = "select collation(max($term)) rlike 'uca1400.*_(as_ci|cs)$|_w2$' from $from where false"
 
 local SAME_LETTERS_SQL <const> =
   "weight_string(rtrim($term) level 1) = weight_string(rtrim(if(false, $term, $value)) level 1)"

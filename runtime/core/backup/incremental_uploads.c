@@ -191,6 +191,7 @@ void backup_upload_backlog_on_commit(struct core_replica *replica, const struct 
     replica->backup.bytes_since_upload += write->key.size + write->value.size;
     replica->backup.writes_since_upload++;
     replica->backup.lag_bytes += write->key.size + write->value.size;
+    replica->backup.lag_writes++;
     if (!replica->backup.lag_since_ms)
         replica->backup.lag_since_ms = myco_now_ms(replica->core->env) + 1;
     if (!backup || !backup->uploads->store) return;
@@ -276,6 +277,7 @@ static void mark_exported(
     backup_get_shard_state(backup, replica)->unqueued_record_bytes = 0;
     replica->backup.bytes_since_upload = replica->backup.writes_since_upload = 0;
     replica->backup.uploading_bytes = replica->backup.lag_bytes;
+    replica->backup.uploading_writes = replica->backup.lag_writes;
     replica->backup.uploading_since_ms = myco_now_ms(replica->core->env) + 1;
 }
 

@@ -18,8 +18,10 @@ void backup_lag_on_stored(struct core_backup *backup, const struct backup_sectio
     bool has_more = myco_shard_applied_offset(replica->shard) > section->section.to;
     replica->backup.lag_bytes =
         saturating_sub(replica->backup.lag_bytes, replica->backup.uploading_bytes);
+    replica->backup.lag_writes =
+        saturating_sub(replica->backup.lag_writes, replica->backup.uploading_writes);
     replica->backup.lag_since_ms = has_more ? replica->backup.uploading_since_ms : 0;
-    replica->backup.uploading_bytes = 0;
+    replica->backup.uploading_bytes = replica->backup.uploading_writes = 0;
 }
 
 static bool is_manifest_pending(const struct core_backup *backup)
@@ -78,13 +80,12 @@ static uint64_t overdue_ms(struct core_backup *backup, struct backup_plan *plan,
     return saturating_sub(age_ms, delay_ms);
 }
 
-static void add_replica_lag_to_plan(
-    struct core_backup *backup, const struct core_replica *replica, uint64_t stored_offset)
+static void add_replica_lag_to_plan(struct core_backup *backup, const struct core_replica *replica)
 {
     struct backup_plan *plan = backup_find_upload_plan(backup, replica->septum);
     if (!plan) return;
     plan->backlog_bytes += replica->backup.lag_bytes;
-    plan->backlog_writes += myco_shard_applied_offset(replica->shard) - stored_offset;
+    plan->backlog_writes += replica->backup.lag_writes;
     if (replica->backup.lag_since_ms < plan->oldest_ms)
         plan->oldest_ms = replica->backup.lag_since_ms;
 }
@@ -104,12 +105,13 @@ void backup_measure_lag(struct core_backup *backup)
         const struct myco_septum_record *septum = core_septum_of(replica);
         bool durable = septum && septum->options.kind == MYCO_SEPTUM_DURABLE;
         if (!durable || stored_offset >= myco_shard_applied_offset(replica->shard))
-            replica->backup.lag_bytes = replica->backup.lag_since_ms = 0;
+            replica->backup.lag_bytes = replica->backup.lag_writes = replica->backup.lag_since_ms =
+                0;
         if (!durable || !myco_shard_is_serving(replica->shard)) continue;
         bytes += replica->backup.lag_bytes;
         if (!replica->backup.lag_since_ms) continue;
         if (replica->backup.lag_since_ms < oldest_ms) oldest_ms = replica->backup.lag_since_ms;
-        add_replica_lag_to_plan(backup, replica, stored_offset);
+        add_replica_lag_to_plan(backup, replica);
     }
     uint64_t most_overdue_ms = 0;
     for (uint32_t i = 0; i < backup->upload_plan_count; i++)

@@ -90,8 +90,10 @@ struct core_replica {
         bool is_load_unreported; /* The command that records its load is not submitted yet. */
         uint64_t bytes_since_upload, writes_since_upload;
         uint64_t lag_bytes;    /* Committed bytes that are not known to be backed up. */
+        uint64_t lag_writes;   /* Their number of records. Log offsets have gaps. */
         uint64_t lag_since_ms; /* When the oldest write not backed up was committed, or 0. */
-        uint64_t uploading_bytes, uploading_since_ms; /* The lag that is being uploaded. */
+        /* The lag that is being uploaded. */
+        uint64_t uploading_bytes, uploading_writes, uploading_since_ms;
     } backup;
     CORE_OWNER(reshard) struct {
         struct core_pause pause;

@@ -86,6 +86,17 @@ static void test_overdue(const char *fields)
     stop();
 }
 
+static void test_overdue_after_skipped_offsets(void)
+{
+    start("writes = 60, retain_ms = 60000");
+    write_for(11, MYCO_METRIC_STORE_OVERDUE_MS);
+    backup_kit_restart(true);
+    carts = backup_kit_septum("new", "kind=durable hyphae=1 replicas=0 level=disk");
+    ok(write_for(6, MYCO_METRIC_STORE_OVERDUE_MS) < 5000,
+        "the offsets that a restored cluster's new septum skips do not count as writes");
+    stop();
+}
+
 static void test_rollback(const char *restored)
 {
     start(restored);
@@ -157,6 +168,7 @@ int main(void)
     test_overdue("every_ms = 600000, retain_ms = 60000");
     test_overdue("cron = '*/10 * * * *', retain_ms = 60000");
     test_overdue("writes = 60, retain_ms = 60000");
+    test_overdue_after_skipped_offsets();
     test_rollback("every_ms = 10000, retain_ms = 60000");
     test_rollback("every_ms = 10000, retain_ms = 86400000, "
                   "thin = { { after_ms = 60000, every_ms = 3600000 } }");

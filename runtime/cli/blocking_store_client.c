@@ -86,9 +86,10 @@ static void on_chain_result(
 
 /* Claims new incarnations until one exceeds `above` and those of the store's epochs, which must
  * never be reused. The claims can lag behind both: the restored records may come from another
- * store, and `mycorrizal recover` raises the incarnation without a claim. */
+ * store, and `mycorrizal recover` raises the incarnation without a claim. A copy's second claim
+ * skips ahead. The claims of a store in use have no gaps, because its nodes read only the next. */
 static int claim_incarnation(struct backup_store *store, struct myco_chain *chain, uint64_t cluster,
-    uint64_t above, uint64_t *incarnation, struct myco_err *err)
+    uint64_t above, bool in_place, uint64_t *incarnation, struct myco_err *err)
 {
     struct store_response listing = {.err = err};
     store->node_store.object->ops->list(
@@ -99,7 +100,10 @@ static int claim_incarnation(struct backup_store *store, struct myco_chain *chai
     for (*incarnation = 0; *incarnation <= above || *incarnation <= listing.newest_epoch >> 48;) {
         struct myco_manifest claim = {0};
         struct store_response response = {.err = err, .manifest = &claim};
-        myco_chain_claim_incarnation(chain, cluster, on_chain_result, &response);
+        if (!in_place && *incarnation && *incarnation < above)
+            myco_chain_claim_as_founder(chain, cluster, above, 0, on_chain_result, &response);
+        else
+            myco_chain_claim_incarnation(chain, cluster, on_chain_result, &response);
         if (wait_for_response(store, &response))
             return myco_err_wrap(err, myco_err_code(err),
                 "cannot make the restored cluster the owner of the object store");
@@ -302,7 +306,8 @@ int backup_take_over(struct backup_store *store, struct myco_chain *chain, uint6
         myco_chain_skip_unreadable_manifests(chain);
         rc = 0;
     }
-    if (rc == 0) rc = claim_incarnation(store, chain, owner_cluster_id, above, incarnation, err);
+    if (rc == 0)
+        rc = claim_incarnation(store, chain, owner_cluster_id, above, in_place, incarnation, err);
     if (rc) return rc;
     rc = take_over_chain(store, chain, *incarnation, newest, err);
     if (in_place && myco_chain_is_unreadable(rc, err->message)) {

@@ -64,7 +64,8 @@ void myco_chain_read_owner(struct myco_chain *chain, myco_chain_cb cb, void *dat
 void myco_chain_claim_incarnation(
     struct myco_chain *chain, uint64_t cluster, myco_chain_cb cb, void *data);
 /* Claims exactly the incarnation after `previous`, for a cluster that node `founder` is forming.
- * Fails with EEXISTS if it is claimed already. The caller must have checked the store's owner. */
+ * Fails with EEXISTS if it is claimed already, but claims the next free one if `founder` is 0.
+ * The caller must have checked the store's owner. */
 void myco_chain_claim_as_founder(struct myco_chain *chain, uint64_t cluster, uint64_t previous,
     uint64_t founder, myco_chain_cb cb, void *data);
 

@@ -109,3 +109,41 @@ for what, begin in pairs {
     helper.remove(folder)
   end)
 end
+
+describe("a store with many restores", function()
+  local folder, store, node
+
+  local function stop()
+    node.process:kill("sigkill")
+    node.process:wait_end()
+    helper.remove(folder .. "/api-1.myco")
+  end
+  -- Copies the first claim, so that the next restore has this incarnation.
+  local function skip_to(incarnation)
+    local claims = folder .. "/store/cluster/"
+    assert(require("luv").fs_copyfile(claims .. 1, claims .. incarnation - 1))
+  end
+  local function restore(...) return helper.run { "restore", "--store", store, "--at", "0s", "--force", ... } end
+
+  before_each(function()
+    folder = helper.new_folder()
+    store = "file:" .. folder .. "/store"
+    node = helper.start_node(folder, "--store", store)
+    assert.equal(0, helper.pulse(node, { "septum", "create", "carts", "--level", "object", "--hyphae", "1" }).status)
+    assert.equal(0, helper.pulse(node, { "put", "carts", "k", "v" }).status)
+    stop()
+  end)
+  after_each(function() helper.remove(folder) end)
+
+  it("is copied without one claim for each restore", function()
+    skip_to(100)
+    assert.equal(0, restore().status)
+    local done = restore("--to", "file:" .. folder .. "/copy")
+    assert.equal(0, done.status, done.err)
+    assert.is_nil((require("luv").fs_stat(folder .. "/copy/cluster/50")))
+    assert.truthy(require("luv").fs_stat(folder .. "/copy/cluster/101"))
+    node = helper.start_node(folder, "--store", "file:" .. folder .. "/copy")
+    assert.equal("v", helper.pulse(node, { "get", "carts", "k" }).out)
+    stop()
+  end)
+end)

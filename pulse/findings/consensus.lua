@@ -76,7 +76,8 @@ function M.cluster.cluster_limit(report, facts)
   for _, limit in pairs(highest) do
     if limit.max > 0 and limit.count >= LIMIT_WARNING_SHARE * limit.max then
       report("warning", ("the cluster has %d of at most %d %s"):format(limit.count, limit.max, limit.name),
-        "delete or release those that you no longer need")
+        limit.name == "restores" and "copy the keys and messages to a new cluster with another store"
+          or "delete or release those that you no longer need")
     end
   end
 end

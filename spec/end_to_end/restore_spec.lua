@@ -146,4 +146,13 @@ describe("a store with many restores", function()
     assert.equal("v", helper.pulse(node, { "get", "carts", "k" }).out)
     stop()
   end)
+
+  it("is reported before epochs become negative in Lua", function()
+    skip_to(30000)
+    assert.equal(0, restore().status)
+    node = helper.start_node(folder, "--store", store)
+    local report = helper.pulse(node, { "doctor" }).out
+    stop()
+    assert.matches("30001 of at most 32767 restores", report, 1, true)
+  end)
 end)

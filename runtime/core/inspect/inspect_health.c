@@ -161,7 +161,9 @@ static void pack_cluster_limits(struct myco_core *core, msgpack_packer *pack)
         {"jobs and delayed messages in one shard of " CORE_JOBS_SEPTUM, job_count,
             jobs ? jobs->options.entries_max / jobs->options.shard_count : 0},
         {"locks and barriers", state->locks.count, MYCO_LOCKS_MAX},
-        {"users, roles and used tokens", state->access.count, MYCO_ACCESS_RECORDS_MAX}};
+        {"users, roles and used tokens", state->access.count, MYCO_ACCESS_RECORDS_MAX},
+        /* Later epochs are negative in Lua and SQL, whose integers are signed. */
+        {"restores", state->incarnation, INT16_MAX}};
     msgpack_pack_array(pack, sizeof limits / sizeof *limits);
     for (size_t i = 0; i < sizeof limits / sizeof *limits; i++) {
         msgpack_pack_map(pack, 3);

@@ -2,6 +2,9 @@
 
 local M <const> = {}
 
+-- From incarnation 32,768 on, the cluster's epochs are negative in Lua. A negative number above this one is a mistake.
+local NEGATIVE_EPOCH_MAX <const> = -(1 << 47)
+
 --- A fencing token, which prevents a former leader or lock holder from changing data. Pass the token to an operation as
 --- the option `fence`. The operation fails with EFENCED if the election or lock has since had a newer holder. It fails
 --- with EUNAVAILABLE if the cluster has not issued that epoch yet. A primary that is behind the cluster's record of a
@@ -17,9 +20,9 @@ local M <const> = {}
 ---@return string? message
 ---@return string? code
 function M.parse(word)
-  local name, epoch = word:match("^(.+):(%d+)$")
+  local name, epoch = word:match("^(.+):(%-?%d+)$")
   epoch = math.tointeger(tonumber(epoch))
-  if not name or not epoch or epoch == 0 then
+  if not name or not epoch or epoch <= 0 and epoch > NEGATIVE_EPOCH_MAX then
     return nil, ("invalid fencing token '%s': use NAME:EPOCH, with an epoch above 0"):format(word), "EINVAL"
   end
   return { name = name, epoch = epoch }
@@ -54,11 +57,11 @@ end
 ---@return integer? newer
 function M.newer(node, name, epoch)
   for _, leader in ipairs(node:inspect "leaders" or {}) do
-    if leader.subsystem == name and leader.epoch > epoch then return leader.epoch end
+    if leader.subsystem == name and math.ult(epoch, leader.epoch) then return leader.epoch end
   end
   for _, lock in ipairs(node:inspect "locks" or {}) do
     for _, holder in ipairs(lock.holders) do
-      if holder.fence == name and holder.epoch > epoch then return holder.epoch end
+      if holder.fence == name and math.ult(epoch, holder.epoch) then return holder.epoch end
     end
   end
 end

@@ -98,6 +98,8 @@ bool myco__boolean_field(lua_State *L, int index, const char *name);
 struct myco_value *myco__new_value(lua_State *L);
 struct myco_slice myco__check_slice(lua_State *L, int index);
 struct myco_septum *myco__check_septum(lua_State *L, int index);
+/* Reads the epoch of a fencing token. From incarnation 32,768 on, epochs are far below 0 in Lua. */
+uint64_t myco__check_fence_epoch(lua_State *L, int index);
 /* Reads a fencing token (name or nil, epoch) starting at argument `first`. The name is borrowed. */
 struct myco_fence myco__check_fence(lua_State *L, int first);
 struct myco__header_list {

@@ -88,7 +88,7 @@ static int run_schedule_operation(lua_State *L)
     lua_getfield(L, 2, "fence");
     operation.fence = (uint64_t)myco__opt_i64(L, -1, "the epoch of the job", 0);
     lua_getfield(L, 2, "epoch");
-    operation.shown.epoch = myco__opt_u64(L, -1, "the epoch of fence", 0);
+    if (!lua_isnil(L, -1)) operation.shown.epoch = myco__check_fence_epoch(L, -1);
     operation.shown.name = string_option(L, "shown");
     lua_getfield(L, 2, "data");
     if (!lua_isnil(L, -1)) operation.data = myco__check_slice(L, lua_gettop(L));

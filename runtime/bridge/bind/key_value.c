@@ -113,10 +113,18 @@ static void on_get(const struct myco_result *result, void *data)
     myco__callback_finish(data, push_get_result, result);
 }
 
+uint64_t myco__check_fence_epoch(lua_State *L, int index)
+{
+    const char *name = "the epoch of fence";
+    if (lua_isinteger(L, index) && myco__check_i64(L, index, name) <= -(INT64_C(1) << 47))
+        return (uint64_t)myco__check_i64(L, index, name);
+    return myco__check_u64(L, index, name);
+}
+
 struct myco_fence myco__check_fence(lua_State *L, int first)
 {
     struct myco_fence fence = {myco__opt_text(L, first, NULL), 0};
-    if (fence.name) fence.epoch = myco__check_u64(L, first + 1, "the epoch of fence");
+    if (fence.name) fence.epoch = myco__check_fence_epoch(L, first + 1);
     return fence;
 }
 

@@ -183,6 +183,12 @@ static void on_incarnation_claim_written(struct chain_task *task)
 
 static void claim_next_incarnation(struct chain_task *task)
 {
+    if (task->manifest.incarnation >= UINT16_MAX) { /* An epoch has 16 bits for the incarnation. */
+        myco__chain_finish_deferred(task, MYCO_ENOTSUP,
+            "cannot take ownership of the object store: it has reached its limit of 65,535 "
+            "restores. Start a new cluster with another store");
+        return;
+    }
     task->manifest.is_seal = true;
     task->manifest.incarnation++;
     snprintf(task->key, sizeof(task->key), "cluster/%" PRIu64, task->manifest.incarnation);

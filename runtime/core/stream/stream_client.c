@@ -9,12 +9,37 @@
 #define APPEND_OVERHEAD 48 /* Bytes that an append request needs for its integers and lengths. */
 #define RECORD_SIZE_MIN 32 /* No encoded message of a page is shorter. */
 
+/* The positions of the fields of a read request, after its verb. */
+enum { READ_FROM = 1, READ_START = 2, READ_COUNT_AND_WAIT = 10 };
+
+/* A read from the end first finds that offset without waiting, and then waits there. Otherwise, a
+ * request that is sent again after a failover or a broken connection would skip the messages of the
+ * meantime. Until then, its wait is in the field for the start, which the primary ignores. */
+static bool continue_read_at_end(struct core_op *op, const struct myco_result *result)
+{
+    struct myco_reader request = myco_reader(op->value.data, op->value.size);
+    if (myco_read_u8(&request) != CORE_VERB_READ || myco_read_u8(&request) != MYCO_FROM_END)
+        return false;
+    uint64_t wait_ms = myco_read_u64(&request), count = myco_read_u32(&request);
+    (void)myco_read_u32(&request); /* The wait, which is 0 so far. */
+    struct myco_reader page = myco_reader(result->value.data, result->value.size);
+    uint64_t end_offset = myco_read_u64(&page);
+    if (result->status || !wait_ms || !myco_read_done(&request) || !myco_read_done(&page))
+        return false;
+    core_op_patch_value(op, READ_FROM, MYCO_FROM_OFFSET);
+    core_op_patch_value(op, READ_START, end_offset);
+    core_op_patch_value(op, READ_COUNT_AND_WAIT, count | wait_ms << 32);
+    core_op_requeue(op);
+    core_op_attempt_soon(op);
+    return true;
+}
+
 /* A refusal with a count comes after a change of a consumer group, which may yet commit. */
 static bool on_request_result(struct core_op *op, struct myco_result *result)
 {
     if (op->is_write && result->status == MYCO_EUNAVAILABLE && result->count)
         *result = (struct myco_result){MYCO_EUNKNOWN, ""};
-    return false;
+    return continue_read_at_end(op, result);
 }
 
 const struct core_retry_rule core_stream_retry_rule = {.may_send = core_append_order_prepare_send,
@@ -253,9 +278,9 @@ void core_stream_read(struct myco_core *core, uint64_t septum, uint32_t partitio
     struct myco_buf request = {0};
     myco_buf_u8(&request, CORE_VERB_READ);
     myco_buf_u8(&request, (uint8_t)from);
-    myco_buf_u64(&request, start);
+    myco_buf_u64(&request, from == MYCO_FROM_END ? wait_ms : start); /* continue_read_at_end() */
     myco_buf_u32(&request, count ? count : CORE_FETCH_COUNT_MAX);
-    myco_buf_u32(&request, wait_ms);
+    myco_buf_u32(&request, from == MYCO_FROM_END ? 0 : wait_ms);
     unsigned timeout_ms = saturating_add_u32(wait_ms, core->timeout_ms);
     core_stream_request_page(core, septum, partition, &request, timeout_ms, cb, data);
 }

@@ -1,5 +1,5 @@
 /* Stream, message and service requests that complete without reaching a shard must not run their
- * callbacks inside the call. Also, a read with the maximum wait time must not time out early. */
+ * callbacks inside the call. Also, a waiting read must not time out early or skip a message. */
 #include "core/pubsub/service_registration.h"
 #include "data_kit.h"
 
@@ -60,9 +60,46 @@ static void test_longest_wait(void)
     scenario_stop();
 }
 
+/* Would catch a read that is sent again with a start that the primary resolves anew. */
+static void test_read_from_end(void)
+{
+    struct answer read = {0};
+    scenario_start();
+    uint64_t stream = open_stream("events", "replicas=1");
+    unsigned reader = remote_host(stream), primary = primary_host(stream);
+    append(stream, "a", zeros(1));
+    core_stream_read(core_of(reader), stream, 0, MYCO_FROM_END, 0, 1, 9000, on_stream_page, &read);
+    run_for(1000);
+    myco_sim_cut_both_ways(trio.sim, reader, primary);
+    myco_sim_break_connection(trio.sim, reader, primary);
+    core_stream_append(core_of(primary), stream, &(struct core_append){.subject = myco_str("a")},
+        on_answer, &answer);
+    require(&answer, "an append");
+    myco_sim_repair_all_links(trio.sim);
+    is_int(await(&read), 0, "a read from the end outlasts a broken connection");
+    is_int(read.version, 2, "the read returns the message that was appended meanwhile");
+
+    uint64_t started_ms = myco_sim_now_ms(trio.sim);
+    core_stream_read(core_of(reader), stream, 0, MYCO_FROM_END, 0, 1, 3000, on_stream_page, &read);
+    ok(await(&read) == 0 && read.count == 0, "without a new message, the page is empty");
+    is_int((myco_sim_now_ms(trio.sim) - started_ms + 500) / 1000, 3, "the read waits only once");
+
+    unsigned lost_count = 0;
+    for (unsigned event_count = 0; event_count < 40; event_count++) {
+        struct myco_core *core = core_of(event_count % 2 ? reader : primary);
+        core_stream_read(core, stream, 0, MYCO_FROM_END, 0, 1, 9000, on_stream_page, &read);
+        for (unsigned i = 0; i < event_count / 2; i++) myco_sim_step(trio.sim);
+        myco_core_cancel(core, &read);
+        lost_count += await(&read) != MYCO_ECANCELED;
+    }
+    is_int(lost_count, 0, "a read from the end can be cancelled at any point");
+    scenario_stop();
+}
+
 int main(void)
 {
     test_refusals();
     test_longest_wait();
+    test_read_from_end();
     return plan_done();
 }

@@ -170,6 +170,7 @@ int myco_wait_ready_async(struct myco *node, unsigned timeout_ms, myco_result_cb
 
 bool myco_ready(const struct myco *node)
 {
+    if (node_is_forked(node)) return false;
     struct myco *mutable_node = (struct myco *)(uintptr_t)node; /* To lock the mutex. */
     myco_mutex_lock(&mutable_node->mutex);
     bool is_ready = mutable_node->ready && !node_check_not_stopped(node, NULL);

@@ -166,10 +166,15 @@ static void check_forked_child(void)
 #ifndef _WIN32
     int status = -1;
     kit_lock();
+    /* The child inherits these locked, as it does if another thread of the parent holds them. */
+    myco_mutex_lock(&live.node->mutex);
+    myco_mutex_lock(&live.node->publish_queue.mutex);
     pid_t child = fork();
     myco_mutex_unlock(&kit_mutex);
-    if (child > 0) waitpid(child, &status, 0);
     if (child != 0) {
+        myco_mutex_unlock(&live.node->publish_queue.mutex);
+        myco_mutex_unlock(&live.node->mutex);
+        if (child > 0) waitpid(child, &status, 0);
         is_int(status, 0, "in a forked child, every call fails with EFORKED");
         return;
     }

@@ -129,6 +129,7 @@ static void try_all(struct myco *node, struct myco_septum *septum)
     want("lock", myco_lock(node, "l", NULL, NULL, NULL, &lock, &err), MYCO_EFORKED);
     want("inspect", myco_inspect(node, "members", &value, &err), MYCO_EFORKED);
     want("wait_ready", myco_wait_ready(node, 0, &err), MYCO_EFORKED);
+    if (myco_ready(node)) failures++;
     myco_close(node);
 }
 

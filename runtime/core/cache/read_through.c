@@ -7,7 +7,8 @@
  *
  * A claim is an entry in the cache `_loads`. It expires unless renewed, so other nodes continue
  * soon after its owner dies. Claims are only an optimisation: without one, a key may be loaded
- * twice, and the first value that is stored wins.
+ * twice, and the first value that is stored wins. A load that finds no row stores nothing for the
+ * waiting nodes. It leaves an empty claim for a moment, so that they load without taking turns.
  *
  * A read that misses gets a lease from the primary (serve/load_leases_and_invalidation.c), which a
  * write to the key cancels. A result goes only to the callers that were waiting when it was last
@@ -26,6 +27,7 @@
 #define CLAIMS_SPEC           "kind=cache hyphae=8 replicas=1"
 #define KEY_LOAD_CLAIM_TTL_MS 3000
 #define CLAIM_RENEW_MS        1000
+#define EMPTY_CLAIM_TTL_MS    200
 #define RETRY_PAUSE_MS        20
 #define DEFAULT_LOADS_MAX     64
 #define LOADER_REFCOUNT_MAX   65536 /* Limits the waiters and loads of one loader. */
@@ -134,9 +136,14 @@ static void release_load_claim(struct key_load *load)
 {
     struct load_claim_key key = {load->loader->septum, load->hash};
     struct myco_put_options options = {.timeout_ms = CLAIM_RENEW_MS};
-    if (load->claimed)
+    if (load->claimed && load->status == MYCO_ENOTFOUND) {
+        options.ttl_ms = EMPTY_CLAIM_TTL_MS;
+        myco_core_put(load->loader->core, claims_septum(load)->id, myco_bytes(&key, sizeof key),
+            myco_str(""), &options, core_ignore_result, NULL);
+    } else if (load->claimed) {
         myco_core_del(load->loader->core, claims_septum(load)->id, myco_bytes(&key, sizeof key),
             &options, core_ignore_result, NULL);
+    }
     load->claimed = false;
 }
 
@@ -171,15 +178,30 @@ static unsigned remaining_ms(const struct key_load *load)
     return (unsigned)saturating_sub(load->deadline_ms, myco_now_ms(load->loader->core->env));
 }
 
+static void on_other_claim_read(const struct myco_result *result, void *data)
+{
+    struct key_load *load = data;
+    if (load->loader->closed) {
+        finish_load(load, result);
+    } else if (result->status || result->value.size) {
+        load->stage = PAUSED;
+        myco_timer_start(&load->timer, RETRY_PAUSE_MS, 0);
+    } else {
+        load->may_load = true;
+        read_at_primary(load);
+    }
+}
+
 static void on_claim_result(const struct myco_result *result, void *data)
 {
     struct key_load *load = data;
+    struct load_claim_key key = {load->loader->septum, load->hash};
     load->claimed = result->status == 0 && claims_septum(load);
     if (load->loader->closed) {
         finish_load(load, result);
-    } else if (result->status == MYCO_ECONFLICT) {
-        load->stage = PAUSED;
-        myco_timer_start(&load->timer, RETRY_PAUSE_MS, 0);
+    } else if (result->status == MYCO_ECONFLICT && claims_septum(load)) {
+        myco_core_get(load->loader->core, claims_septum(load)->id, myco_bytes(&key, sizeof key),
+            CLAIM_RENEW_MS, on_other_claim_read, load);
     } else {
         load->may_load = true;
         read_at_primary(load);

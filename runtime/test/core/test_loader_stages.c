@@ -85,6 +85,33 @@ static void test_slow_host(void)
     for (unsigned i = 0; i < CORE_TRIO; i++) core_loader_free(loaders[i]);
 }
 
+/* Would catch nodes that take turns to load a key that is never stored, until they time out. */
+static void test_missing_row(void)
+{
+    struct answer answers[CORE_TRIO] = {0};
+    struct core_loader *loaders[CORE_TRIO];
+    for (unsigned i = 0; i < CORE_TRIO; i++) {
+        loaders[i] = open_loader(i, 3000);
+        core_loader_get(loaders[i], myco_str("nobody"), on_answer, &answers[i]);
+    }
+    for (unsigned round = 0; round < CORE_TRIO; round++) {
+        run_for(1300);
+        if (round == 0) is_int(load_count, 1, "one node loads a key first");
+        while (load_count) complete_load(MYCO_ENOTFOUND, 0);
+    }
+    for (unsigned i = 0; i < CORE_TRIO; i++) {
+        is_int(await(&answers[i]), MYCO_ENOTFOUND, "node %u finds no row within two loads", i);
+        core_loader_get(loaders[i], myco_str("nobody"), on_answer, &answers[i]);
+    }
+    run_for(1000);
+    is_int(load_count, 1, "the nodes share a later load of that key again");
+    complete_load(0, 1);
+    for (unsigned i = 0; i < CORE_TRIO; i++) {
+        require(&answers[i], "a get");
+        core_loader_free(loaders[i]);
+    }
+}
+
 /* Starts three gets, and closes their loaders after `event_count` simulator events. Returns false
  * if the gets completed before that. */
 static bool close_after(unsigned event_count, unsigned *wrong_count)
@@ -144,6 +171,7 @@ int main(void)
         test_close();
         test_results();
         test_slow_host();
+        test_missing_row();
         test_collections();
         scenario_stop();
     }

@@ -57,8 +57,12 @@ int myco__listen(struct myco_net *net, struct myco_addr *bound, struct myco_err 
         return myco_err(err, MYCO_EINVAL,
             "no address to listen on for peer connections: set the option 'listen'");
     myco_addr_to_sockaddr(&net->options.listen, &address);
+    myco_socket_t *socket = net->options.listening_socket;
+    net->options.listening_socket = NULL;
     /* uv_tcp_bind() sets SO_REUSEADDR, so a restarted node can reuse its port. */
-    int status = uv_tcp_bind(&net->listener, (struct sockaddr *)&address, 0);
+    int status = socket ? uv_tcp_open(&net->listener, (uv_os_sock_t)*socket)
+                        : uv_tcp_bind(&net->listener, (struct sockaddr *)&address, 0);
+    if (status == 0 && socket) *socket = MYCO_NO_SOCKET;
     if (status == 0)
         status = myco_os_listen(&net->acceptor, &net->listener, LISTEN_BACKLOG, on_incoming);
     int address_size = sizeof address;

@@ -5,6 +5,7 @@
 #include "base/log.h"
 #include "base/metric.h"
 #include "env/transport.h"
+#include "platform/socket.h"
 
 struct uv_loop_s;
 struct myco_net;
@@ -69,6 +70,9 @@ struct myco_net_options {
     /* Receives the gossip keys that myco_net_request_gossip_keys() has requested. */
     void (*on_keys)(const struct myco_link_keys_frame *reply, void *data);
     void *security_data; /* Passed to all callbacks above. */
+    /* A socket that already listens on `listen`, or NULL. When myco_net_open() takes it over, it
+     * stores MYCO_NO_SOCKET here. */
+    myco_socket_t *listening_socket;
     enum myco_tls_mode tls_mode;
     size_t lane_size_max[MYCO_LANE_COUNT]; /* Bytes queued per peer. Default: 16, 64 and 64 MiB. */
     unsigned ping_ms;                      /* The idle time before a ping. Default: 500. */

@@ -18,6 +18,7 @@
 #include "node/seed_addresses.h"
 #include "node/store_key_file.h"
 #include "node/testing/hooks.h"
+#include "platform/descriptors.h"
 #include "platform/memory.h"
 #include "platform/path.h"
 #include "platform/port.h"
@@ -90,7 +91,7 @@ static int open_store(struct myco *node, struct node_store *store, struct myco_e
 /* The port of a node that is being opened. */
 struct port_reservation {
     struct myco_addr bound; /* The bound UDP address */
-    myco_socket_t tcp;      /* Reserves the TCP port while data loads, or MYCO_NO_SOCKET */
+    myco_socket_t tcp;      /* Listens until the transport takes it, or MYCO_NO_SOCKET */
 };
 
 static void release_tcp_port(struct port_reservation *port)
@@ -105,8 +106,9 @@ static void release_tcp_port(struct port_reservation *port)
  * be the host's, whose callbacks must not run inside this call. */
 static bool reserve_tcp_port(struct port_reservation *port)
 {
-    int rc = myco_os_tcp_listen(&port->bound, 1, &port->tcp);
+    int rc = myco_os_tcp_listen(&port->bound, SOMAXCONN, &port->tcp);
     if (rc) port->tcp = MYCO_NO_SOCKET;
+    myco_os_close_on_fork(port->tcp);
     /* Windows denies ports that it has reserved. The later listen reports any other error. */
     return rc != UV_EADDRINUSE && rc != UV_EACCES;
 }
@@ -265,6 +267,7 @@ static int open_core(struct myco *node, struct port_reservation *port, struct my
     if (rc) return rc;
     struct myco_net_options net_options = {.loop = node->loop,
         .listen = *bound_address,
+        .listening_socket = port->tcp == MYCO_NO_SOCKET ? NULL : &port->tcp,
         .id = node->identity.id,
         .generation = node->identity.generation,
         .name = node->name,
@@ -279,7 +282,6 @@ static int open_core(struct myco *node, struct port_reservation *port, struct my
     struct myco_transport_events events = myco_core_transport_events(node->core);
     node_test_wrap_events(node, &events);
     node_security_fill_net_options(node, &net_options);
-    release_tcp_port(port);
     rc = myco_net_open(&net_options, &events, &node->net, NULL, err);
     if (rc) return myco_err_wrap(err, rc, "listen %s (TCP)", node->listen);
     node_test_wrap_transport(node);

@@ -5,13 +5,17 @@ set(api_names_limit POSIX_ONLY "a program cannot replace the resolver of Windows
 set(node_full_limit LINUX_ONLY "a small disk is made by mounting a tmpfs")
 set(node_full_one_limit ${node_full_limit})
 foreach(test api_channels api_direct api_direct_effects api_duties api_embed api_events api_failures api_follow api_jobs api_lua api_mycel api_ops api_watch api_open api_names api_near api_policies api_reads api_streams api_threads api_types api_uv node_disk api_loader api_behind
-    api_blocking api_spare_jobs api_contract api_forms api_descriptors api_long_subjects api_release node_cli node_full node_full_one node_garbage)
+    api_blocking api_spare_jobs api_contract api_forms api_long_subjects api_release node_cli node_full node_full_one node_garbage)
   myco_test(${test} ${${test}_limit} LAYERS node LIBS PkgConfig::MYCO_LUA)
   if(TARGET test_${test})
     target_compile_definitions(test_${test} PRIVATE MYCO_LUA_DIR="${PROJECT_SOURCE_DIR}/lua"
       MYCO_PROGRAM="$<TARGET_FILE:mycorrizal>")
   endif()
 endforeach()
+myco_test(api_descriptors ${api_descriptors_limit} LAYERS node LIBS OpenSSL::Crypto)
+if(TARGET test_api_descriptors)
+  target_compile_definitions(test_api_descriptors PRIVATE MYCO_LUA_DIR="${PROJECT_SOURCE_DIR}/lua")
+endif()
 if(TARGET test_api_contract)
   target_compile_definitions(test_api_contract PRIVATE TEST_DIR="${CMAKE_CURRENT_LIST_DIR}"
     HAS_ENGINE=$<NOT:$<BOOL:${MYCO_CORE_ONLY}>>)

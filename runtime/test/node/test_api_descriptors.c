@@ -1,12 +1,16 @@
 /* Tests hosts whose standard descriptors are closed, or that have too few free descriptors. Each
- * host runs in a child process, because a bug here can abort the process. */
+ * host runs in a child process, because a bug here can abort the process. Also tests that an
+ * opening node keeps the free port that it has chosen. */
 #include <fcntl.h>
+#include <netinet/in.h>
 #include <sys/resource.h>
+#include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "api_kit.h"
 #include "base/descriptors.h"
+#include "net/certificate_kit.h"
 
 enum { OPENED, REFUSED, WRONG };
 
@@ -57,6 +61,51 @@ static int in_child(int (*host)(int), int argument)
     return WIFEXITED(status) ? WEXITSTATUS(status) : -WTERMSIG(status);
 }
 
+/* Counts the UDP sockets of this process whose port is free for TCP. */
+static int count_unreserved_ports(void)
+{
+    int count = 0;
+    for (int fd = STDERR_FILENO + 1; fd < 128; fd++) {
+        struct sockaddr_in address;
+        int type;
+        if (getsockopt(fd, SOL_SOCKET, SO_TYPE, &type, &(socklen_t){sizeof type}) ||
+            getsockname(fd, (struct sockaddr *)&address, &(socklen_t){sizeof address}) ||
+            type != SOCK_DGRAM || address.sin_family != AF_INET)
+            continue;
+        int rival = socket(AF_INET, SOCK_STREAM, 0);
+        count += bind(rival, (struct sockaddr *)&address, sizeof address) == 0;
+        close(rival);
+    }
+    return count;
+}
+
+static void on_log(
+    int level, const char *subsystem, const char *message, const char *fields, void *count)
+{
+    (void)level, (void)subsystem, (void)fields;
+    if (strstr(message, "failed validation")) *(int *)count = count_unreserved_ports();
+}
+
+/* Would catch a port that any outgoing connection can take while the certificates load. A
+ * certificate for another name makes the node log at that point. */
+static void test_free_port(void)
+{
+    struct myco_options options;
+    struct kit_ca ca;
+    char data[160], tls[160];
+    int unreserved_count = -1;
+    kit_ca_open(&ca);
+    kit_install_new("tls", &ca, "other");
+    kit_options(&options, "port", data);
+    options.tls = kit_path("tls", tls);
+    options.log = on_log;
+    options.log_data = &unreserved_count;
+    options.log_level = 4;
+    myco_close(kit_open(&options));
+    is_int(unreserved_count, 0, "a node keeps its free TCP port until it listens there");
+    kit_ca_close(&ca);
+}
+
 int main(void)
 {
     kit_folder();
@@ -68,6 +117,7 @@ int main(void)
     while ((outcome = in_child(with_free_descriptors, count)) == REFUSED && count < 64) count++;
     ok(count > 8, "with fewer than %d free descriptors, the error names the cause", count);
     is_int(outcome, OPENED, "a node opens with enough free descriptors");
+    test_free_port();
 
     if (setrlimit(RLIMIT_NOFILE, &(struct rlimit){128, 128})) bail_out("cannot set the limit");
     ok(myco_connection_pool_may_keep_fd(63, 7),

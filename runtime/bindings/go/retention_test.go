@@ -52,6 +52,22 @@ func TestFollowIgnoresCompaction(t *testing.T) {
 	eventually(t, "compaction", func() bool { return must(follow(t, ctx, s, FromOffset(2))()).Offset == 3 })
 }
 
+// A read that outlived its deadline would hold memory, and one of the partition's places for waiting readers.
+func TestFollowLeavesNoReadAfterItsDeadline(t *testing.T) {
+	ctx, node := start(t)
+	s := must(node.Stream(ctx, "s", ""))
+	must(s.Append(ctx, "x", nil, nil))
+	calls := func() int {
+		node.events.mu.Lock()
+		defer node.events.mu.Unlock()
+		return len(node.events.receivers)
+	}
+	before, began := calls(), time.Now()
+	is(t, failure(first(briefly(t), s, 0, FromNext())), context.DeadlineExceeded)
+	eventually(t, "the end of the read", func() bool { return calls() == before })
+	equal(t, time.Since(began) < pollMillis*time.Millisecond*9/10, true)
+}
+
 func TestEmptyPageKeepsAFutureStart(t *testing.T) {
 	for _, future := range []Start{FromOffset(100), FromTime(time.Now().Add(time.Hour))} {
 		equal(t, future.afterPage(0, 7), future)

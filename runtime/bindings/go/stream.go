@@ -4,6 +4,7 @@ package mycorrizal
 import "C"
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"time"
@@ -140,8 +141,9 @@ func (s Start) afterPage(count int, end uint64) Start {
 // readPage returns records and the offset after them. Both are also valid with ErrMissed.
 func (s *Stream) readPage(ctx context.Context, partition int, start Start) (records []Record, end uint64, err error) {
 	e, err := s.node.read(ctx, func(a *arguments) C.int {
+		wait := min(cmp.Or(a.timeout(ctx), pollMillis), pollMillis) // The read must not outlive its deadline.
 		return C.myco_stream_read_async(s.c, a.count("the partition", partition), start.from, start.at,
-			1024, pollMillis, onRecords, a.data)
+			1024, wait, onRecords, a.data)
 	})
 	if err != nil {
 		return nil, 0, err

@@ -136,7 +136,9 @@ static void release_load_claim(struct key_load *load)
 {
     struct load_claim_key key = {load->loader->septum, load->hash};
     struct myco_put_options options = {.timeout_ms = CLAIM_RENEW_MS};
-    if (load->claimed && load->status == MYCO_ENOTFOUND) {
+    /* Release 0.4.0, which lacks this feature, would wait until each empty claim has expired. */
+    if (load->claimed && load->status == MYCO_ENOTFOUND &&
+        myco_state_feature(load->loader->core->state, MYCO_FEATURE_RISING_VERSIONS)) {
         options.ttl_ms = EMPTY_CLAIM_TTL_MS;
         myco_core_put(load->loader->core, claims_septum(load)->id, myco_bytes(&key, sizeof key),
             myco_str(""), &options, core_ignore_result, NULL);

@@ -112,6 +112,29 @@ static void test_missing_row(void)
     }
 }
 
+/* Would catch an empty claim while release 0.4.0 may run, whose loaders would wait for it. */
+static void test_missing_row_during_upgrade(void)
+{
+    struct answer answers[CORE_TRIO] = {0};
+    struct core_loader *loaders[CORE_TRIO];
+    node_options.hidden_features = FEATURES_OF(0);
+    myco_features_add(&node_options.hidden_features, MYCO_FEATURE_RISING_VERSIONS);
+    scenario_start();
+    septum = open_septum("rows", "kind=durable hyphae=1", NULL);
+    for (unsigned i = 0; i < CORE_TRIO; i++) loaders[i] = open_loader(i, 3000);
+    begin_load(loaders[0], "nobody", &answers[0]);
+    complete_load(MYCO_ENOTFOUND, 0);
+    run_for(50);
+    for (unsigned i = 1; i < CORE_TRIO; i++)
+        core_loader_get(loaders[i], myco_str("nobody"), on_answer, &answers[i]);
+    run_for(100);
+    is_int(load_count, 1, "during an upgrade, a load that finds no row removes its claim");
+    while (load_count) complete_load(0, 1);
+    for (unsigned i = 1; i < CORE_TRIO; i++) require(&answers[i], "a get");
+    for (unsigned i = 0; i < CORE_TRIO; i++) core_loader_free(loaders[i]);
+    scenario_stop();
+}
+
 /* Starts three gets, and closes their loaders after `event_count` simulator events. Returns false
  * if the gets completed before that. */
 static bool close_after(unsigned event_count, unsigned *wrong_count)
@@ -175,5 +198,6 @@ int main(void)
         test_collections();
         scenario_stop();
     }
+    test_missing_row_during_upgrade();
     return plan_done();
 }

@@ -26,6 +26,12 @@ static struct myco__slot *slot_at(const struct myco_group *group, uint64_t offse
     return myco_offsets_value(&group->slots, offset);
 }
 
+static struct myco__slot *any_slot_at(const struct myco_group *group, uint64_t offset)
+{
+    struct myco__slot *slot = slot_at(group, offset);
+    return slot ? slot : myco_offsets_value(&group->deleted_slots, offset);
+}
+
 static void set_slot_state(
     struct myco_group *group, struct myco__slot *slot, uint8_t state, uint64_t due_ms)
 {
@@ -76,6 +82,7 @@ struct myco_group *myco_group_new(uint64_t floor)
 static void clear_messages(struct myco_group *group)
 {
     MYCO_OFFSET_RUNS_EACH (run, &group->slots, 1) myco__slot_free(group, run.value);
+    MYCO_OFFSET_RUNS_EACH (run, &group->deleted_slots, 1) myco__slot_free(group, run.value);
     myco_offsets_free(&group->acked);
     myco_offsets_free(&group->abandoned);
     myco_offsets_free(&group->unsaved_offsets);
@@ -193,6 +200,26 @@ static void key_queue_remove(struct myco_group *group, const struct myco__slot *
     }
 }
 
+/* Call it before deleted messages are acknowledged, because their handlers may still be running. */
+static void hold_keys_of_deleted(struct myco_group *group, uint64_t first, uint64_t last)
+{
+    if (group->options.order_mode == MYCO_ORDER_NONE) return;
+    MYCO_OFFSETS_EACH (offset, &group->slots, first, last)
+        if (slot_at(group, offset)->status.state == MYCO__SLOT_IN_FLIGHT)
+            myco__slot_mark_deleted(group, slot_at(group, offset));
+}
+
+/* Ends the attempt at a deleted message, whatever its outcome. Returns false for other messages. */
+static bool release_key_of_deleted(struct myco_group *group, uint64_t offset)
+{
+    struct myco__slot *slot = myco_offsets_value(&group->deleted_slots, offset);
+    if (!slot) return false;
+    if (slot->has_key) key_queue_remove(group, slot);
+    myco__slot_free(group, slot);
+    group->changes++; /* The key's next message may wait for the commit of this change. */
+    return true;
+}
+
 /* ── Acknowledging ── */
 
 /* Acknowledges a range, which must lie above the fully acknowledged prefix (`floor`). */
@@ -225,7 +252,7 @@ static void remove_abandoned(struct myco_group *group, uint64_t first, uint64_t 
     group->changes++;
 }
 
-void myco_group_ack(struct myco_group *group, uint64_t offset)
+static void ack_offset(struct myco_group *group, uint64_t offset)
 {
     remove_abandoned(group, offset, offset);
     if (myco__group_is_acked(group, offset) || !is_in_span_limit(group, offset)) return;
@@ -233,6 +260,12 @@ void myco_group_ack(struct myco_group *group, uint64_t offset)
     if (offset >= group->cursor && group->acked.run_count > MYCO_GROUP_SPAN_MAX) return;
     ack_range(group, offset, offset);
     group->changes++;
+}
+
+void myco_group_ack(struct myco_group *group, uint64_t offset)
+{
+    (void)release_key_of_deleted(group, offset); /* Most messages are not deleted. */
+    ack_offset(group, offset);
 }
 
 bool myco_group_abandon(struct myco_group *group, uint64_t offset)
@@ -251,7 +284,7 @@ bool myco_group_needs_message(const struct myco_group *group, uint64_t offset)
 
 bool myco_group_awaits_ack(const struct myco_group *group, uint64_t offset)
 {
-    const struct myco__slot *slot = slot_at(group, offset);
+    const struct myco__slot *slot = any_slot_at(group, offset);
     if (!slot) return myco_offsets_has(&group->abandoned, offset);
     return slot->status.state == MYCO__SLOT_IN_FLIGHT || slot->status.failure_count;
 }
@@ -273,7 +306,10 @@ bool myco_group_message_has_failed(const struct myco_group *group, uint64_t offs
 void myco_group_on_removed(struct myco_group *group, uint64_t first, uint64_t last)
 {
     remove_abandoned(group, first, last);
-    MYCO_OFFSETS_EACH (offset, &group->slots, first, last) myco_group_ack(group, offset);
+    MYCO_OFFSETS_EACH (offset, &group->slots, first, last) {
+        hold_keys_of_deleted(group, offset, offset);
+        ack_offset(group, offset);
+    }
 }
 
 void myco_group_reconcile(struct myco_group *group, const struct myco_offsets *live, uint64_t last)
@@ -282,39 +318,21 @@ void myco_group_reconcile(struct myco_group *group, const struct myco_offsets *l
         if (!myco_offsets_has(live, offset)) myco_group_ack(group, offset);
 }
 
-static uint64_t count_common_offsets(
-    const struct myco_offsets *a, const struct myco_offsets *b, uint64_t first, uint64_t last)
-{
-    const struct myco_offsets *smaller = a->run_count < b->run_count ? a : b;
-    uint64_t common_count = 0;
-    MYCO_OFFSET_RUNS_EACH (run, smaller, first) {
-        if (run.first > last) break;
-        common_count +=
-            myco_offsets_count(smaller == a ? b : a, run.first, run.last < last ? run.last : last);
-    }
-    return common_count;
-}
-
-/* Messages beyond the cursor can be acked already, mainly after a load, and are not counted. */
-uint64_t myco_group_count_unacked(
-    const struct myco_group *group, const struct myco_offsets *live, uint64_t first, uint64_t last)
-{
-    const struct myco_offsets *acked = &group->acked;
-    uint64_t open_count =
-        myco_offsets_count(&group->slots, first, last < group->cursor ? last : group->cursor - 1);
-    if (first < group->cursor) first = group->cursor;
-    return open_count + myco_offsets_count(live, first, last) -
-           count_common_offsets(acked, live, first, last < acked->last ? last : acked->last);
-}
-
 uint64_t myco_group_on_messages_trimmed(struct myco_group *group, uint64_t floor)
 {
+    hold_keys_of_deleted(group, 1, floor);
     remove_abandoned(group, 1, floor);
     if (floor <= group->floor) return 0;
     uint64_t lost_count = floor - group->floor - myco_offsets_count(&group->acked, 1, floor);
     ack_range(group, group->floor + 1, floor);
     group->changes++;
     return lost_count;
+}
+
+void myco_group_ack_up_to(struct myco_group *group, uint64_t last)
+{
+    myco_group_on_messages_trimmed(group, last);
+    MYCO_OFFSETS_EACH (offset, &group->deleted_slots, 1, last) myco_group_ack(group, offset);
 }
 
 /* ── Delivering ── */
@@ -443,7 +461,7 @@ static bool admit_slot(struct myco_group *group, struct myco__slot *slot, uint64
 bool myco_group_is_blocked(const struct myco_group *group, uint64_t member)
 {
     const struct myco__group_member *member_state = myco_map_get(&group->members, member);
-    return member_state && member_state->has_suspect_message;
+    return group->unknown_key_count || (member_state && member_state->has_suspect_message);
 }
 
 bool myco_group_take_message(struct myco_group *group, const struct myco_partition_view *partition,
@@ -480,7 +498,7 @@ bool myco_group_take_message(struct myco_group *group, const struct myco_partiti
 static struct myco__slot *find_in_flight(
     const struct myco_group *group, uint64_t member, uint64_t offset)
 {
-    struct myco__slot *slot = slot_at(group, offset);
+    struct myco__slot *slot = any_slot_at(group, offset);
     if (!slot || slot->status.state != MYCO__SLOT_IN_FLIGHT) return NULL;
     /* After a failover, an in-flight message's consumer is unknown, so any consumer matches. */
     bool is_owner = !member || !slot->status.member || slot->status.member == member;
@@ -511,7 +529,7 @@ void myco_group_fail(struct myco_group *group, uint64_t member, uint64_t offset,
 {
     struct myco__slot *slot = find_in_flight(group, member, offset);
     group->now_ms = now_ms;
-    if (!slot) return;
+    if (!slot || release_key_of_deleted(group, offset)) return;
     struct myco__slot_status status = {.state = MYCO__SLOT_WAITING,
         .failure_count =
             (uint16_t)(slot->status.failure_count + (slot->status.failure_count < UINT16_MAX)),
@@ -550,21 +568,24 @@ void myco_group_renew(struct myco_group *group, uint64_t member, uint64_t offset
 }
 
 void myco_group_adopt_delivery(struct myco_group *group, uint64_t member, uint64_t offset,
-    uint32_t timeout_ms, uint64_t now_ms)
+    bool is_deleted, uint32_t timeout_ms, uint64_t now_ms)
 {
-    if (myco__group_is_acked(group, offset) || !is_in_span_limit(group, offset) ||
-        group->slots.count >= MYCO_GROUP_SPAN_MAX)
+    bool holds_keys = offset && is_deleted && group->options.order_mode != MYCO_ORDER_NONE;
+    if ((myco__group_is_acked(group, offset) && !holds_keys) || !is_in_span_limit(group, offset) ||
+        group->slots.count + group->deleted_slots.count >= MYCO_GROUP_SPAN_MAX)
         return;
-    struct myco__slot *slot = myco__group_get_slot(group, offset);
+    struct myco__slot *slot = any_slot_at(group, offset);
+    if (!slot) slot = myco__group_get_slot(group, offset);
     if (slot->status.state == MYCO__SLOT_DEAD) return;
     await_ack(group, slot, member, now_ms);
     if (timeout_ms) set_slot_state(group, slot, MYCO__SLOT_IN_FLIGHT, now_ms + timeout_ms);
+    if (holds_keys) myco_group_on_removed(group, offset, offset);
 }
 
 void myco_group_requeue(struct myco_group *group, uint64_t member, uint64_t offset)
 {
     struct myco__slot *slot = find_in_flight(group, member, offset);
-    if (!slot) return;
+    if (!slot || release_key_of_deleted(group, offset)) return;
     restore_to_ready_queue(group, slot);
     mark_delivery_dirty(group, offset);
 }
@@ -574,6 +595,7 @@ void myco_group_leave(struct myco_group *group, uint64_t member, bool died, uint
     struct myco_offsets in_flight = {0};
     if (!group->options.is_relayed) myco__group_find_in_flight(group, member, &in_flight);
     MYCO_OFFSETS_EACH (offset, &in_flight, 1, UINT64_MAX) {
+        if (release_key_of_deleted(group, offset)) continue;
         struct myco__slot *slot = slot_at(group, offset);
         uint32_t limit = group->options.attempts_max;
         bool is_last_attempt = limit && slot->status.failure_count + 1u >= limit;
@@ -606,7 +628,8 @@ uint64_t myco_group_tick(struct myco_group *group, uint64_t now_ms)
     struct myco_offsets overdue = {0};
     group->now_ms = now_ms;
     myco__group_find_due_offsets(group, &overdue);
-    MYCO_OFFSETS_EACH (offset, &overdue, 1, UINT64_MAX) expire_slot(group, slot_at(group, offset));
+    MYCO_OFFSETS_EACH (offset, &overdue, 1, UINT64_MAX)
+        if (!release_key_of_deleted(group, offset)) expire_slot(group, slot_at(group, offset));
     myco_offsets_free(&overdue);
     MYCO_CHECK_INVARIANTS(myco_group_check_invariants(group));
     return myco_group_next_due_ms(group);
@@ -631,7 +654,7 @@ bool myco_group_next_dead_letter(const struct myco_group *group, uint64_t after,
     return false;
 }
 
-/* ── Commits and statistics ── */
+/* ── Commits ── */
 
 uint64_t myco_group_change_count(const struct myco_group *group)
 {
@@ -656,19 +679,4 @@ uint64_t myco_group_committed_changes(const struct myco_group *group)
 uint64_t myco_group_ack_floor(const struct myco_group *group)
 {
     return group->floor;
-}
-
-uint32_t myco_group_pending_count(const struct myco_group *group)
-{
-    return (uint32_t)group->slots.count - group->state_counts[MYCO__SLOT_NEW];
-}
-
-uint32_t myco_group_ready_count(const struct myco_group *group)
-{
-    return group->state_counts[MYCO__SLOT_READY];
-}
-
-uint64_t myco_group_count_unread(const struct myco_group *group, uint64_t last)
-{
-    return last >= group->cursor ? last + 1 - group->cursor : 0;
 }

@@ -22,7 +22,9 @@
  * In an ordered group, the messages of one key are delivered one at a time, and later ones are
  * held. A new primary first adopts the deliveries that members report. An ack that is not committed
  * would be lost if its member failed together with the primary, and the message would be repeated
- * after its successor. So until the commit, only that member can receive the successor. */
+ * after its successor. So until the commit, only that member can receive the successor. A message
+ * that is deleted while in flight holds its key until its attempt ends. A new primary cannot read
+ * that key, so it delivers nothing until then. */
 #pragma once
 
 #include "base/buf.h"
@@ -112,7 +114,8 @@ bool myco_group_take_message(struct myco_group *group, const struct myco_partiti
     uint64_t member, struct myco_group_delivery *delivery);
 /* Skips the unexamined messages up to `last`, which the group does not want. */
 void myco_group_skip_through(struct myco_group *group, uint64_t last);
-/* Returns whether the member gets no more messages, while it retries one that may crash it. */
+/* Returns whether the member gets no more messages, while it retries one that may crash it, or
+ * while a deleted message with an unknown key is in flight. */
 bool myco_group_is_blocked(const struct myco_group *group, uint64_t member);
 
 /* Acknowledges a message, even if it is not in flight: a former primary may have delivered it. */
@@ -124,6 +127,8 @@ bool myco_group_abandon(struct myco_group *group, uint64_t offset);
 bool myco_group_needs_message(const struct myco_group *group, uint64_t offset);
 /* Returns true if the message is unacknowledged or abandoned, and its delivery was recorded. */
 bool myco_group_awaits_ack(const struct myco_group *group, uint64_t offset);
+/* Acknowledges all messages up to `last`. */
+void myco_group_ack_up_to(struct myco_group *group, uint64_t last);
 /* Acknowledges the delivered messages up to `last`. Does nothing if `last` is not delivered yet. */
 void myco_group_ack_delivered_up_to(struct myco_group *group, uint64_t last);
 /* Returns true if a delivery of this unacknowledged message has failed. */
@@ -143,7 +148,7 @@ void myco_group_renew(struct myco_group *group, uint64_t member, uint64_t offset
 /* Records that `member` is handling a message from a former primary, for up to `timeout_ms` more,
  * or for the ack timeout if that is 0. Call it before the group delivers any message. */
 void myco_group_adopt_delivery(struct myco_group *group, uint64_t member, uint64_t offset,
-    uint32_t timeout_ms, uint64_t now_ms);
+    bool is_deleted, uint32_t timeout_ms, uint64_t now_ms);
 /* Requeues a message that was not processed. This delivery does not count as an attempt. */
 void myco_group_requeue(struct myco_group *group, uint64_t member, uint64_t offset);
 /* Releases a member's messages. Their attempts fail only if it died: see above. */

@@ -39,6 +39,7 @@ struct myco__slot {
     struct myco__slot *key_prev, *key_next; /* Its neighbours in the queue of its key. */
     uint64_t key;
     bool has_key;
+    bool is_deleted;      /* It is in `deleted_slots`. */
     char *failure_reason; /* Why the last attempt failed, once no attempts are left. Owned. */
 };
 
@@ -53,6 +54,10 @@ struct myco_group {
     struct myco_offsets slots;     /* The messages in progress. The values are owned slots. */
     struct myco_offsets acked;     /* The acknowledged offsets above `floor`. */
     struct myco_offsets abandoned; /* Offsets that are out of attempts, but not yet acked. */
+    /* In an ordered group, the slots of messages that were deleted while in flight. They count as
+     * acked and are not stored, but hold their keys until their attempts end. */
+    struct myco_offsets deleted_slots;
+    uint32_t unknown_key_count; /* Deleted slots without a key. They hold all keys. */
     /* Offsets whose state may have changed since the group was last saved. */
     struct myco_offsets unsaved_offsets;
     bool can_save_as_delta; /* Only the offsets in `unsaved_offsets` need to be saved. */
@@ -62,7 +67,7 @@ struct myco_group {
     struct myco_map keys; /* Maps a key's hash to the last slot in its queue. */
     uint64_t now_ms;      /* The latest time that a caller has passed in. */
     uint64_t changes, committed_changes, failures;
-    /* Indexes over `slots`, which consumer_group_slots.c maintains: */
+    /* Indexes over all slots, which consumer_group_slots.c maintains: */
     struct myco_list ready_slots;
     struct myco_offsets dead_letter_offsets;
     struct myco_heap timers; /* The slots that have a timeout or a delay, by `due_ms`. */
@@ -78,6 +83,8 @@ struct myco__slot *myco__group_get_slot(struct myco_group *group, uint64_t offse
 /* Changes a slot's status and reindexes it. A READY slot goes to the end of the queue. */
 void myco__slot_set_status(
     struct myco_group *group, struct myco__slot *slot, struct myco__slot_status status);
+/* Moves a slot that is in flight to `deleted_slots`. */
+void myco__slot_mark_deleted(struct myco_group *group, struct myco__slot *slot);
 /* Frees a slot. The caller must have removed it from the queue of its key. */
 void myco__slot_free(struct myco_group *group, struct myco__slot *slot);
 /* These add offsets to `found`: those due for delivery, and those in flight to `member`. */

@@ -35,6 +35,15 @@ static void check_slots(const struct myco_group *group)
         check_slot(group, slot);
         state_counts[slot->status.state]++;
     }
+    uint32_t unknown_key_count = 0;
+    MYCO_OFFSET_RUNS_EACH (run, &group->deleted_slots, 1) {
+        const struct myco__slot *slot = run.value;
+        MYCO_ASSERT(slot->is_deleted && !myco_offsets_has(&group->slots, slot->offset));
+        check_key_queue(group, slot);
+        unknown_key_count += !slot->has_key;
+        state_counts[MYCO__SLOT_IN_FLIGHT]++;
+    }
+    MYCO_ASSERT(unknown_key_count == group->unknown_key_count);
     for (unsigned state = 0; state < MYCO__SLOT_STATES; state++)
         MYCO_ASSERT(state_counts[state] == group->state_counts[state]);
     MYCO_LIST_EACH (item, &group->ready_slots) ready++;
@@ -56,7 +65,7 @@ void myco_group_check_invariants(const struct myco_group *group)
     MYCO_ASSERT(group->dead_letter_offsets.count == state_counts[MYCO__SLOT_DEAD]);
     MYCO_ASSERT(group->timers.count >=
                 state_counts[MYCO__SLOT_IN_FLIGHT] + state_counts[MYCO__SLOT_WAITING]);
-    MYCO_ASSERT(group->retried_count <= group->slots.count);
+    MYCO_ASSERT(group->retried_count <= group->slots.count + group->deleted_slots.count);
     MYCO_ASSERT(group->members.count <= state_counts[MYCO__SLOT_IN_FLIGHT]);
     if (myco_invariants_sample(group->slots.count)) check_slots(group);
 }

@@ -80,10 +80,20 @@ void myco__slot_set_status(
     index_slot(group, slot);
 }
 
+void myco__slot_mark_deleted(struct myco_group *group, struct myco__slot *slot)
+{
+    myco_offsets_remove(&group->slots, slot->offset, slot->offset);
+    myco_offsets_add(&group->deleted_slots, slot->offset, slot->offset, slot);
+    group->unknown_key_count += !slot->has_key;
+    slot->is_deleted = true;
+}
+
 void myco__slot_free(struct myco_group *group, struct myco__slot *slot)
 {
     unindex_slot(group, slot);
-    myco_offsets_remove(&group->slots, slot->offset, slot->offset);
+    myco_offsets_remove(
+        slot->is_deleted ? &group->deleted_slots : &group->slots, slot->offset, slot->offset);
+    group->unknown_key_count -= slot->is_deleted && !slot->has_key;
     myco_free(slot->failure_reason);
     myco_free(slot);
 }
@@ -138,7 +148,7 @@ static uint32_t count_delayed_messages(const struct myco_group *group)
     myco__group_find_due_offsets(group, &due_offsets);
     MYCO_OFFSETS_EACH (offset, &due_offsets, 1, UINT64_MAX) {
         const struct myco__slot *slot = myco_offsets_value(&group->slots, offset);
-        delayed_count -= slot->status.state != MYCO__SLOT_IN_FLIGHT;
+        delayed_count -= slot && slot->status.state != MYCO__SLOT_IN_FLIGHT;
     }
     myco_offsets_free(&due_offsets);
     return delayed_count;
@@ -156,4 +166,45 @@ void myco_group_get_counts(const struct myco_group *group, struct myco_group_cou
         .retried_count = group->retried_count,
         .highest_delivered = highest_delivered(group),
         .failure_count = group->failures};
+}
+
+uint32_t myco_group_pending_count(const struct myco_group *group)
+{
+    return (uint32_t)(group->slots.count + group->deleted_slots.count) -
+           group->state_counts[MYCO__SLOT_NEW];
+}
+
+uint32_t myco_group_ready_count(const struct myco_group *group)
+{
+    return group->state_counts[MYCO__SLOT_READY];
+}
+
+uint64_t myco_group_count_unread(const struct myco_group *group, uint64_t last)
+{
+    return last >= group->cursor ? last + 1 - group->cursor : 0;
+}
+
+static uint64_t count_common_offsets(
+    const struct myco_offsets *a, const struct myco_offsets *b, uint64_t first, uint64_t last)
+{
+    const struct myco_offsets *smaller = a->run_count < b->run_count ? a : b;
+    uint64_t common_count = 0;
+    MYCO_OFFSET_RUNS_EACH (run, smaller, first) {
+        if (run.first > last) break;
+        common_count +=
+            myco_offsets_count(smaller == a ? b : a, run.first, run.last < last ? run.last : last);
+    }
+    return common_count;
+}
+
+/* Messages beyond the cursor can be acked already, mainly after a load, and are not counted. */
+uint64_t myco_group_count_unacked(
+    const struct myco_group *group, const struct myco_offsets *live, uint64_t first, uint64_t last)
+{
+    const struct myco_offsets *acked = &group->acked;
+    uint64_t open_count =
+        myco_offsets_count(&group->slots, first, last < group->cursor ? last : group->cursor - 1);
+    if (first < group->cursor) first = group->cursor;
+    return open_count + myco_offsets_count(live, first, last) -
+           count_common_offsets(acked, live, first, last < acked->last ? last : acked->last);
 }

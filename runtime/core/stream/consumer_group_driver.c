@@ -486,7 +486,8 @@ void core_group_apply_acks(
             myco_group_fail(group->state, member, offset, after_ms, reason, now_ms);
         } else if (ack_kind == CORE_ACK_IN_PROGRESS && group->awaits_reports && member) {
             core_group_touch_member(group, member, node);
-            myco_group_adopt_delivery(group->state, member, offset, after_ms, now_ms);
+            bool is_deleted = !myco_offsets_has(&group->partition->live, offset);
+            myco_group_adopt_delivery(group->state, member, offset, is_deleted, after_ms, now_ms);
         } else if (ack_kind == CORE_ACK_IN_PROGRESS) {
             myco_group_renew(group->state, member, offset, now_ms);
         } else {

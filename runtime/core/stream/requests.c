@@ -410,7 +410,7 @@ static int serve_ack_up_to(
     if (group_options->is_relayed || (is_ack && group_options->owner))
         myco_group_ack_delivered_up_to(request.group->state, offset);
     else
-        myco_group_on_messages_trimmed(request.group->state, last_offset);
+        myco_group_ack_up_to(request.group->state, last_offset);
     core_release_queue_unneeded(partition, request.group->ack_floor + 1, last_offset);
     request.awaited_change = myco_group_change_count(request.group->state);
     return park_request(partition, token, &request, 0);

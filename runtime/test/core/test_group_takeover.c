@@ -13,6 +13,7 @@ static struct core_trio trio;
 static uint64_t septum;
 static unsigned primary;
 static uint64_t latest_at; /* The option of the consumers that join. */
+static const char *stream_options = "replicas=2";
 
 static struct myco_core *core_at(unsigned distance_from_primary)
 {
@@ -43,7 +44,7 @@ static void start_cluster(void)
     septum = 0;
     core_trio_start(&trio, 7);
     if (!myco_sim_run_until(trio.sim, core_trio_ready, &trio, 20000)) bail_out("no cluster");
-    myco_core_stream_open(trio.nodes[0].core, "orders", "replicas=2", 5000, on_stream_open, NULL);
+    myco_core_stream_open(trio.nodes[0].core, "orders", stream_options, 5000, on_stream_open, NULL);
     if (!myco_sim_run_until(trio.sim, is_served, NULL, 10000)) bail_out("no primary");
     run_for(2000);
     primary = (unsigned)core_trio_primary(&trio, septum);
@@ -129,6 +130,33 @@ static void test_message_in_progress(bool is_graceful, bool pulls)
     run_for(200);
     is_int(busy.deliveries[2] + other.deliveries[2], 1,
         "the acknowledgement lets the key's next message be delivered");
+    myco_sim_free(trio.sim);
+}
+
+enum attempt_end { END_ACK, END_NACK, END_CLOSE, END_TIMEOUT };
+
+static void test_deleted_message(const char *options, bool fails_over, enum attempt_end end)
+{
+    struct member busy, other;
+    stream_options = options;
+    start_cluster();
+    join(&busy, core_at(1), 1, true);
+    publish("a");
+    join(&other, core_at(2), 8, false);
+    publish("a");
+    run_for(1000);
+    if (fails_over) stop_primary(false);
+    run_for(5000);
+    is_int(other.deliveries[2], 0, "%s%s: a key waits for the handler of its deleted message",
+        options, fails_over ? ", failover" : "");
+    if (end == END_ACK) ack(&busy, 1);
+    if (end == END_NACK)
+        core_consumer_ack(
+            busy.consumer, &(struct myco_position){.offset = 1}, CORE_ACK_FAILED, 0, NULL);
+    if (end == END_CLOSE) core_consumer_close(busy.consumer);
+    run_for(end == END_TIMEOUT ? 26000 : 200);
+    ok(other.deliveries[1] == 0 && other.deliveries[2] == 1,
+        "the key's next message is delivered once that attempt has ended");
     myco_sim_free(trio.sim);
 }
 
@@ -236,5 +264,10 @@ int main(void)
     test_acks_before_stop(false);
     test_acks_before_stop(true);
     test_acks_of_closed_consumer();
+    for (enum attempt_end end = END_ACK; end <= END_TIMEOUT; end++) {
+        test_deleted_message("replicas=2 per_subject=1", false, end);
+        test_deleted_message("replicas=2 per_subject=1", true, end);
+        test_deleted_message("replicas=2 messages=1", end % 2, end);
+    }
     return plan_done();
 }

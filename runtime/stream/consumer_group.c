@@ -136,6 +136,7 @@ void myco_group_set_options(struct myco_group *group, const struct myco_group_op
     /* NOLINTNEXTLINE(bugprone-suspicious-memory-comparison): other padding costs a record more */
     if (memcmp(&options, &group->options, sizeof options) == 0) return;
     options.joined_ms = requested->joined_ms;
+    if (options.order_mode != group->options.order_mode) myco__group_restart_admission(group);
     if (options.is_relayed) apply_options(group, &options);
     group->options = options;
     group->can_save_as_delta = false;
@@ -389,6 +390,10 @@ static bool deliver_ready(struct myco_group *group, const struct myco_partition_
     while (!myco_list_empty(&group->ready_slots)) {
         struct myco__slot *slot = slot_of_link(group->ready_slots.next);
         uint64_t key;
+        if (group->options.order_mode != MYCO_ORDER_NONE && slot->offset >= group->cursor) {
+            set_slot_state(group, slot, MYCO__SLOT_NEW, 0); /* It must join its key's queue. */
+            continue;
+        }
         if (must_await_commit(group, partition) &&
             slot->ready_change_number > group->committed_changes)
             return false;
@@ -451,10 +456,12 @@ static bool admit_slot(struct myco_group *group, struct myco__slot *slot, uint64
 {
     uint8_t order_mode = group->options.order_mode;
     if (order_mode != MYCO_ORDER_NONE &&
-        !key_queue_append(group, slot, order_mode == MYCO_ORDER_ALL ? 0 : key))
+        !key_queue_append(group, slot, order_mode == MYCO_ORDER_ALL ? 0 : key)) {
+        if (slot->status.due_ms) mark_dirty(group, slot->offset, slot->offset);
         set_slot_state(group, slot, MYCO__SLOT_HELD, 0);
-    else if (slot->status.state == MYCO__SLOT_NEW && slot->status.due_ms > group->now_ms)
+    } else if (slot->status.state == MYCO__SLOT_NEW && slot->status.due_ms > group->now_ms) {
         set_slot_state(group, slot, MYCO__SLOT_WAITING, slot->status.due_ms);
+    }
     return slot->status.state == MYCO__SLOT_NEW;
 }
 

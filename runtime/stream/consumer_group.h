@@ -96,7 +96,8 @@ void myco_group_rebase_timers(struct myco_group *group, uint64_t now_ms);
 /* Lets delivery run any distance past the oldest unacked message. Old releases need a limit. */
 void myco_group_lift_span_limit(struct myco_group *group);
 
-/* Sets the options; 0 selects a default. Messages in flight are affected only if `is_relayed`. */
+/* Sets the options; 0 selects a default. Messages in flight are affected only if `is_relayed`.
+ * With another order, the group examines its pending messages again. */
 void myco_group_set_options(struct myco_group *group, const struct myco_group_options *options);
 const struct myco_group_options *myco_group_options(const struct myco_group *group);
 void myco_group_options_write(const struct myco_group_options *options, struct myco_buf *out);

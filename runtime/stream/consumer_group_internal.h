@@ -87,6 +87,8 @@ void myco__slot_set_status(
 void myco__slot_mark_deleted(struct myco_group *group, struct myco__slot *slot);
 /* Frees a slot. The caller must have removed it from the queue of its key. */
 void myco__slot_free(struct myco_group *group, struct myco__slot *slot);
+/* Empties the key queues and rewinds the cursor, so that the pending messages are examined again. */
+void myco__group_restart_admission(struct myco_group *group);
 /* These add offsets to `found`: those due for delivery, and those in flight to `member`. */
 void myco__group_find_due_offsets(const struct myco_group *group, struct myco_offsets *found);
 void myco__group_find_in_flight(

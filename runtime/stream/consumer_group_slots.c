@@ -98,6 +98,22 @@ void myco__slot_free(struct myco_group *group, struct myco__slot *slot)
     myco_free(slot);
 }
 
+void myco__group_restart_admission(struct myco_group *group)
+{
+    MYCO_OFFSET_RUNS_EACH (run, &group->deleted_slots, 1) myco__slot_free(group, run.value);
+    MYCO_OFFSET_RUNS_EACH (run, &group->slots, 1) {
+        struct myco__slot *slot = run.value;
+        struct myco__slot_status status = slot->status;
+        slot->has_key = false;
+        slot->key_prev = slot->key_next = NULL;
+        if (status.state == MYCO__SLOT_IN_FLIGHT || status.state == MYCO__SLOT_DEAD) continue;
+        status.state = MYCO__SLOT_NEW;
+        myco__slot_set_status(group, slot, status);
+    }
+    myco_map_free(&group->keys);
+    group->cursor = group->floor + 1;
+}
+
 static void add_timer_offset(struct myco_heap_node *timer, void *found)
 {
     uint64_t offset = MYCO_CONTAINER(timer, struct myco__slot, timer)->offset;

@@ -144,6 +144,9 @@ int core_group_open(struct core_partition *partition, const char *name,
     if (core_partition_has_index_feature(partition)) myco_group_lift_span_limit(group_state);
     skip_unmatched_messages(*group);
     if (!options) return 0;
+    /* A sleeping group skips what it has not examined, which a new order makes it examine again. */
+    if (options->order_mode != myco_group_options(group_state)->order_mode)
+        core_waiter_cancel_wait(&partition->wakeups, &(*group)->waiter);
     if (strcmp(options->filter, myco_group_options(group_state)->filter) != 0) {
         core_waiter_cancel_wait(&partition->wakeups, &(*group)->waiter);
         core_release_queue_unneeded(partition, partition->first, partition->last);

@@ -160,6 +160,31 @@ static void test_deleted_message(const char *options, bool fails_over, enum atte
     myco_sim_free(trio.sim);
 }
 
+static void test_order_added_later(bool closes_first)
+{
+    struct member unordered = {0}, ordered;
+    start_cluster();
+    unordered.consumer = core_consumer_open(core_at(1), septum, "billing",
+        &(struct myco_consume_options){0}, on_message, &unordered, core_ignore_result, NULL);
+    for (unsigned i = 0; i < 3; i++) publish("a");
+    if (closes_first) core_consumer_close(unordered.consumer);
+    run_for(200);
+    struct myco_consume_options options = {.order = MYCO_ORDERED_BY_KEY};
+    ordered = (struct member){.consumer = core_consumer_open(core_at(2), septum, "billing",
+                                  &options, NULL, NULL, core_ignore_result, NULL)};
+    run_for(1000);
+    if (!closes_first) core_consumer_close(unordered.consumer);
+    for (unsigned next = 1; next <= 3; next++) {
+        run_for(200);
+        core_consumer_fetch(ordered.consumer, 8, 100, on_page, &ordered);
+        run_for(500);
+        ok(ordered.deliveries[next] == 1 && ordered.deliveries[next + 1] == 0,
+            "a group that has become ordered delivers its pending message %u alone", next);
+        ack(&ordered, next);
+    }
+    myco_sim_free(trio.sim);
+}
+
 static void test_message_that_times_out(void)
 {
     struct member silent, other;
@@ -264,6 +289,8 @@ int main(void)
     test_acks_before_stop(false);
     test_acks_before_stop(true);
     test_acks_of_closed_consumer();
+    test_order_added_later(true);
+    test_order_added_later(false);
     for (enum attempt_end end = END_ACK; end <= END_TIMEOUT; end++) {
         test_deleted_message("replicas=2 per_subject=1", false, end);
         test_deleted_message("replicas=2 per_subject=1", true, end);

@@ -136,7 +136,7 @@ static void try_delta(struct myco_slice bytes, struct myco_buf *again)
     struct myco_group *group = myco_group_decode(myco_buf_as_slice(&base), 1000);
     myco_buf_free(&base);
     if (myco_group_apply_delta(group, bytes)) {
-        myco_group_rebase_timers(group, 1000);
+        myco_group_rebase_timers(group, 1000, 0);
         use_group(group, again);
     } else {
         myco_group_free(group);

@@ -91,7 +91,8 @@ void myco_group_mark_state_saved(struct myco_group *group);
  * order, and then myco_group_rebase_timers(). Returns false if the delta is malformed; free the
  * group then. */
 bool myco_group_apply_delta(struct myco_group *group, struct myco_slice bytes);
-void myco_group_rebase_timers(struct myco_group *group, uint64_t now_ms);
+/* `age_ms` is the time since the state before the deltas was written, or 0 if that is unknown. */
+void myco_group_rebase_timers(struct myco_group *group, uint64_t now_ms, uint64_t age_ms);
 
 /* Lets delivery run any distance past the oldest unacked message. Old releases need a limit. */
 void myco_group_lift_span_limit(struct myco_group *group);

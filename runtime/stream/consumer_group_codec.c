@@ -379,8 +379,10 @@ bool myco_group_apply_delta(struct myco_group *group, struct myco_slice bytes)
     return myco_read_done(&in);
 }
 
-void myco_group_rebase_timers(struct myco_group *group, uint64_t now_ms)
+void myco_group_rebase_timers(struct myco_group *group, uint64_t now_ms, uint64_t age_ms)
 {
+    bool has_gap = now_ms + age_ms > group->now_ms; /* Time has passed since the last delta. */
+    if (has_gap) group->now_ms = now_ms + age_ms;
     MYCO_OFFSET_RUNS_EACH (run, &group->slots, 1) {
         struct myco__slot *slot = run.value;
         struct myco__slot_status status = slot->status;
@@ -389,4 +391,5 @@ void myco_group_rebase_timers(struct myco_group *group, uint64_t now_ms)
     }
     group->now_ms = now_ms;
     myco_group_mark_state_saved(group);
+    group->can_save_as_delta = !has_gap; /* The times of further deltas would omit the gap. */
 }

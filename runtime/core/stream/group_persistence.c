@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/numbers.h"
 #include "core/serve/serve.h"
 #include "core/shards/replicas.h"
 #include "stream/consumer_group.h"
@@ -59,8 +60,10 @@ int core_group_store_load(struct core_replica *replica, const char *name,
     }
     store->base_size = item.value.size;
     struct myco_reader in = myco_reader(item.value.data, item.value.size);
+    uint64_t age_ms = 0;
     if (myco_read_u8(&in) == FORMAT_GENERATION) {
         store->generation = myco_read_u64(&in);
+        age_ms = saturating_sub(core_expiry_now(replica), myco_read_u64(&in));
         item.value = myco_read_bytes(&in, myco_read_left(&in));
     }
     struct myco_group *loaded = myco_group_decode(item.value, now_ms);
@@ -76,7 +79,7 @@ int core_group_store_load(struct core_replica *replica, const char *name,
         myco_group_free(loaded);
         return MYCO_ECORRUPT;
     }
-    myco_group_rebase_timers(loaded, now_ms);
+    myco_group_rebase_timers(loaded, now_ms, age_ms);
     *group = loaded;
     return 0;
 }
@@ -111,10 +114,11 @@ static int save_base(struct core_replica *replica, const char *name,
     struct myco_buf value = {0};
     uint64_t generation = store->generation;
     if (seek_id) no_client.write_id = *seek_id;
-    if ((seek_id || !store->base_size) &&
-        myco_state_feature(replica->core->state, MYCO_FEATURE_GROUP_TAKEOVER))
-        generation = myco_shard_last_offset(replica->shard) + 1;
-    if (generation) value = myco_buf_message(FORMAT_GENERATION, generation);
+    if (generation || myco_state_feature(replica->core->state, MYCO_FEATURE_GROUP_TAKEOVER)) {
+        if (seek_id || !store->base_size) generation = myco_shard_last_offset(replica->shard) + 1;
+        value = myco_buf_message(FORMAT_GENERATION, generation);
+        myco_buf_u64(&value, core_expiry_now(replica));
+    }
     myco_group_write(group, &value);
     int rc = value.failed ? MYCO_ENOMEM
                           : replace_full_group_state(replica, name, store, MYCO_OP_PUT,

@@ -7,7 +7,8 @@
  * have cost as much as a new base would. The next write then replaces the base and deletes the
  * deltas, in one log record. An acknowledgement therefore has a constant amortized cost.
  *
- * With the feature `group_takeover`, a base can begin with u8 4 and the u64 `generation`. */
+ * With the feature `group_takeover`, a base begins with u8 4, the u64 `generation`, and the u64
+ * log time of its write. Retry delays then keep running while no primary serves the group. */
 #pragma once
 
 #include "mycorrizal.h"

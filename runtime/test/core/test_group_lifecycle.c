@@ -89,6 +89,32 @@ static struct core_group *group_named(const char *name)
     return core_group_find(partition_of(stream), name);
 }
 
+static void test_retry_delay_survives_reloads(unsigned message_count)
+{
+    start("replicas=1");
+    append_many(stream, message_count, 1);
+    struct core_consumer *consumer =
+        join_group(stream, "later", (struct myco_consume_options){.ack_ms = 600000});
+    fetch(consumer, message_count, 0);
+    for (unsigned round = 0; round < 2; round++) {
+        for (uint64_t offset = 1 + round; offset <= message_count; offset += 2)
+            core_consumer_ack(
+                consumer, &(struct myco_position){.offset = offset}, CORE_ACK_FAILED, 20000, "");
+        run_for(100);
+    }
+    for (unsigned round = 0; round < 3; round++) {
+        run_for(6000);
+        acknowledge("later", 0); /* Ends idle mode, and changes nothing. */
+        core_groups_close(partition_of(stream)); /* As after a restart or a failover. */
+        core_groups_load(partition_of(stream));
+        if (round == 1) acknowledge("later", message_count);
+    }
+    is_int(fetch(consumer, 1, 0).count, 0, "reloads do not shorten a retry delay");
+    run_for(2500);
+    is_int(fetch(consumer, 1, 0).count, 1, "reloads do not restart a retry delay");
+    scenario_stop();
+}
+
 static void test_slow_member(void)
 {
     struct myco_consume_options options = {.idle_ms = 3000, .ack_ms = 600000};
@@ -598,6 +624,8 @@ static void test_replayed_dead_letters(void)
 int main(void)
 {
     test_idle_timeout();
+    test_retry_delay_survives_reloads(2);
+    test_retry_delay_survives_reloads(200); /* This state is stored as deltas. */
     test_slow_member();
     test_newest_options();
     test_filter_releases_unread();

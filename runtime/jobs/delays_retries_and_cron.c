@@ -11,8 +11,8 @@
 #include "jobs/job_queues.h"
 #include "stream/subjects.h"
 
-#define MISSED_AFTER_MS 60000 /* A firing that is later than this counts as missed. */
-#define BACKOFF_MS_MAX  3600000
+#define MISSED_AFTER_MS 60000   /* A firing that is later than this counts as missed. */
+#define BACKOFF_MS_MAX  3600000 /* Doubling stops here. */
 #define DELAY_MS_MAX    (UINT64_C(366) * 10 * 24 * 3600 * 1000)
 
 static void set_error(struct myco_jobs_outcome *out, int status, const char *reason)
@@ -96,8 +96,8 @@ static void fail_attempt(struct myco_jobs_outcome *out, const struct myco_jobs_r
     uint64_t now_ms, uint64_t delay_ms, bool final, struct myco_slice reason)
 {
     unsigned doublings = current->attempt_count - (current->attempt_count > 0);
-    uint64_t backoff_ms =
-        myco_backoff(current->backoff_ms, BACKOFF_MS_MAX, doublings < 20 ? doublings : 20);
+    uint64_t backoff_ms = myco_backoff(current->backoff_ms,
+        max_u64(current->backoff_ms, BACKOFF_MS_MAX), doublings < 20 ? doublings : 20);
     if (delay_ms > DELAY_MS_MAX) delay_ms = DELAY_MS_MAX;
     bool is_out_of_retries = final || current->attempt_count > current->retries;
     out->op = MYCO_JOBS_PUT;

@@ -70,7 +70,7 @@ end
 ---@field key string? A key of up to 255 bytes, such as a tenant, for the limits per key of jobs:limit().
 ---@field retries integer? Number of retries after the first attempt. (default: 5)
 ---@field timeout number|string? An attempt fails if its worker is unresponsive for this long. (default: 60 s)
----@field backoff number|string? Delay before the first retry, doubled for each further retry. (default: 1 s)
+---@field backoff number|string? Delay before the first retry. It doubles up to an hour. (default: 1 s)
 ---@field fence any A fencing token, which makes the operation fail if the caller has lost its lock or leadership. Pass
 --- a lock, an election's `duty` object, a table with `name` and `epoch`, or the string "NAME:EPOCH".
 

@@ -118,6 +118,10 @@ static void test_job(void)
     job.attempt_count = 30, job.retries = 99;
     out = ask(MYCO_VERB_FAIL, job.fence_token, &job);
     is_int(out.record.due_ms, world.now_ms + 3600000, "the backoff is limited to one hour");
+    job.backoff_ms = 86400000;
+    out = ask(MYCO_VERB_FAIL, job.fence_token, &job);
+    is_int(out.record.due_ms, world.now_ms + 86400000,
+        "a backoff of more than one hour is neither shortened nor doubled");
     struct myco_jobs_request never = {
         .verb = MYCO_VERB_FAIL, .fence_token = job.fence_token, .delay_ms = UINT64_MAX};
     myco_jobs_apply(&never, &job, &world, &out);

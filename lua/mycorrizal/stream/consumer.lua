@@ -223,6 +223,11 @@ local function group_options(node, options)
   return group_config
 end
 
+local function shortest_ack_ms(group_config)
+  if group_config.ack_steps[1] then return math.min(table.unpack(group_config.ack_steps)) end
+  return group_config.ack ~= 0 and group_config.ack or DEFAULT_ACK_TIMEOUT_MS
+end
+
 --- Joins a consumer group of a stream. See Stream:consume().
 ---@param stream myco.stream
 ---@param name string?
@@ -238,7 +243,7 @@ function M.open(stream, name, options, handler, is_guest)
   group_config.is_guest = is_guest
   local consumer = setmetatable({
     node = stream.node, name = name, stream = stream, handler = handler, queue = {}, first = 1, last = 0, working = 0,
-    parallel = options.parallel ~= 0 and options.parallel or 1, ack_ms = group_config.ack or DEFAULT_ACK_TIMEOUT_MS,
+    parallel = options.parallel ~= 0 and options.parallel or 1, ack_ms = shortest_ack_ms(group_config),
     handlings = {}, shares_order = name and options.order,
   }, Consumer)
   scheduler.waiting_task()

@@ -348,6 +348,9 @@ static int compute_altered_options(const struct alter_request *alter,
     *options = septum->options;
     int rc = myco_septum_options_alter(options, alter->options_text, err);
     if (rc) return rc;
+    if (alter->name[0] == '_' && options->idle_ms && !septum->options.idle_ms)
+        return myco_err(err, MYCO_EINVAL,
+            "the option idle would delete internal data, such as jobs, from %s", alter->name);
     if (!options->memory_max || core_cluster_has_store(alter->core)) return 0;
     return myco_err(err, MYCO_EINVAL,
         "the stream option 'memory' requires an object store: start the nodes with --store");

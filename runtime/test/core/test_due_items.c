@@ -83,6 +83,9 @@ static void test_no_room(void)
     cluster_start(1, 1, NO_STORE);
     delay("first", 60000);
     myco_core_septum_alter(
+        core_of(0), CORE_JOBS_SEPTUM, MYCO_CORE_ANY_VERSION, "idle=1h", 0, on_reply, &reply);
+    is_int(await(&reply), MYCO_EINVAL, "an idle timeout, which would delete jobs, is rejected");
+    myco_core_septum_alter(
         core_of(0), CORE_JOBS_SEPTUM, MYCO_CORE_ANY_VERSION, "entries=1", 0, on_reply, &reply);
     require(&reply, "limit the number of items");
     for (unsigned i = 0; !status && i < 200; i++) status = delay(key_of(i).data, 60000);

@@ -335,7 +335,8 @@ static bool occupies_limited_slot(const struct myco_jobs_request *request,
 static void remove_item(struct myco_jobs_outcome *out, const struct myco_jobs_request *request,
     const struct myco_jobs_record *current, const struct myco_jobs_context *context)
 {
-    if (current->kind == MYCO_JOBS_DELAYED && current->due_ms <= context->now_ms) {
+    if (current->kind == MYCO_JOBS_DELAYED && current->due_ms <= context->now_ms &&
+        !request->is_rejected) {
         set_error(out, MYCO_ENOTFOUND,
             "too late to cancel the delayed message: it is already being published");
     } else if (current->is_cancelled && !current->successor.record.size) {

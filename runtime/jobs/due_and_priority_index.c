@@ -86,8 +86,8 @@ void myco_due_index_put(struct myco_due_index *due_index, struct myco_slice key,
     }
     struct due_index_entry *entry = myco_alloc(sizeof *entry + key.size);
     memcpy(entry->bytes, key.data, key.size);
-    entry->item =
-        (struct myco_due_index_item){myco_bytes(entry->bytes, key.size), version, record->kind};
+    entry->item = (struct myco_due_index_item){
+        .key = myco_bytes(entry->bytes, key.size), .version = version, .kind = record->kind};
     entry->due_ms = record->due_ms;
     entry->job.order = record->queue_order;
     if (record->kind == MYCO_JOBS_JOB)
@@ -102,6 +102,13 @@ void myco_due_index_put(struct myco_due_index *due_index, struct myco_slice key,
         myco_queued_job_mark_ready(&entry->job, max_u64(record->due_ms, record->created_ms));
     else if (record->due_ms)
         myco_heap_put(&due_index->due_heap, &entry->job.time_node, record->due_ms);
+}
+
+struct myco_due_index_item *myco_due_index_find(
+    struct myco_due_index *due_index, struct myco_slice key, uint64_t version)
+{
+    struct due_index_entry *entry = find_entry(due_index, myco_hash(key.data, key.size), key);
+    return entry && entry->item.version == version ? &entry->item : NULL;
 }
 
 void myco_due_index_wake_at(struct myco_due_index *due_index, struct myco_slice key, uint64_t ms)
@@ -125,7 +132,7 @@ static void check_invariants(const struct myco_due_index *due_index)
         MYCO_ASSERT_IF(entry->due_ms, myco_heap_node_is_queued(&entry->job.time_node));
 }
 
-const struct myco_due_index_item *myco_due_index_pop_due(
+struct myco_due_index_item *myco_due_index_pop_due(
     struct myco_due_index *due_index, uint64_t now_ms)
 {
     struct myco_heap_node *first = myco_heap_first(&due_index->due_heap);

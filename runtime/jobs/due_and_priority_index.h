@@ -9,11 +9,15 @@
 
 struct myco_due_index;
 
+/* The outcome of the last attempt to append a due message to its stream. */
+enum myco_due_append { MYCO_DUE_APPEND_UNKNOWN, MYCO_DUE_APPEND_STORED, MYCO_DUE_APPEND_REJECTED };
+
 /* An indexed record. It is valid until the record changes. */
 struct myco_due_index_item {
     struct myco_slice key;
     uint64_t version;
     enum myco_jobs_kind kind;
+    enum myco_due_append last_append; /* The index's user sets it. */
 };
 
 struct myco_due_index *myco_due_index_new(uint64_t elapsed_ms); /* See job_queues.h. */
@@ -26,11 +30,14 @@ bool myco_due_index_free_some(struct myco_due_index *due_index, uint32_t count);
 void myco_due_index_put(struct myco_due_index *due_index, struct myco_slice key,
     const struct myco_jobs_record *record, uint64_t version, uint64_t now_ms);
 void myco_due_index_remove(struct myco_due_index *due_index, struct myco_slice key);
+/* Returns the item of this version of a record, or NULL. */
+struct myco_due_index_item *myco_due_index_find(
+    struct myco_due_index *due_index, struct myco_slice key, uint64_t version);
 
 /* Returns the most overdue item, or NULL. A waiting job thereby becomes available to workers. Any
  * other item is returned again after MYCO_DUE_INDEX_RETRY_MS, unless its record changes. */
 #define MYCO_DUE_INDEX_RETRY_MS 1000
-const struct myco_due_index_item *myco_due_index_pop_due(
+struct myco_due_index_item *myco_due_index_pop_due(
     struct myco_due_index *due_index, uint64_t now_ms);
 /* Makes myco_due_index_pop_due() return a schedule at this time, instead of its due time. */
 void myco_due_index_wake_at(struct myco_due_index *due_index, struct myco_slice key, uint64_t ms);

@@ -102,6 +102,7 @@ struct myco_jobs_request {
     uint64_t node;        /* For TAKE: the node that takes the job. */
     bool disables_retry;  /* For FAIL: do not retry. */
     bool follows_push;    /* Not sent. A worker's request must not overtake this node's pushes. */
+    bool is_rejected;     /* Not sent. For REMOVE: the due message's stream has rejected it. */
     uint8_t percent_done;
     struct myco_slice text; /* A note for TOUCH, or the reason for FAIL. */
     uint32_t list_limit;    /* For LIST, where `key` is a prefix. */

@@ -163,6 +163,7 @@ function M.install(methods)
   end
 
   --- Cancels a delayed message. Fails with ENOTFOUND if the message has already been published or is being published.
+  --- A due message that its stream rejects can still be cancelled.
   ---@param id string The ID of the delayed message, as cytoplasm:publish() returned it.
   ---@return true?
   ---@return string? message

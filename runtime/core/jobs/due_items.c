@@ -67,7 +67,8 @@ static void on_item_fired(int status, void *data)
     myco_free(firing);
 }
 
-static bool is_firing(const struct core_replica *replica, struct myco_slice key, uint64_t version)
+bool core_jobs_is_firing(
+    const struct core_replica *replica, struct myco_slice key, uint64_t version)
 {
     MYCO_LIST_EACH_OF (const struct firing, firing, &replica->core->jobs->firings_in_flight, link)
         if (firing->septum == replica->septum && firing->shard == replica->index &&
@@ -101,17 +102,34 @@ static void write_message_id(const struct firing *firing, char id[MYCO_MESSAGE_I
         (unsigned long long)firing->due_ms);
 }
 
+static bool is_rejection(const struct myco_result *result)
+{
+    return result->status == MYCO_ENOSPC || result->status == MYCO_ETOOBIG;
+}
+
 /* Warns if a stream or queue rejected a due item. It is retried, but an operator must act. */
 static void record_rejection(const struct firing *firing, const struct myco_result *result)
 {
     struct myco_core *core = firing->core;
     uint64_t now_ms = myco_now_ms(core->env);
-    if (result->status != MYCO_ENOSPC && result->status != MYCO_ETOOBIG) return;
+    if (!is_rejection(result)) return;
     if (now_ms >= core->jobs->rejection_metric_until_ms)
         MYCO_WARN(core->env->log, "cytoplasm",
             "a stream or queue rejects a delayed or scheduled item, which is retried",
             "key=%.*s error=\"%s\"", (int)firing->key_size, firing->key, result->message);
     core->jobs->rejection_metric_until_ms = now_ms + REJECTION_METRIC_TTL_MS;
+}
+
+static void remember_append(const struct firing *firing, const struct myco_result *result)
+{
+    struct core_replica *replica = core_replica_find(firing->core, firing->septum, firing->shard);
+    if (!replica || !replica->due_index) return;
+    struct myco_due_index_item *item = myco_due_index_find(
+        replica->due_index->items, myco_bytes(firing->key, firing->key_size), firing->version);
+    if (!item) return;
+    item->last_append = !result->status        ? MYCO_DUE_APPEND_STORED
+                        : is_rejection(result) ? MYCO_DUE_APPEND_REJECTED
+                                               : MYCO_DUE_APPEND_UNKNOWN;
 }
 
 static void on_appended(const struct myco_result *result, void *data)
@@ -120,6 +138,7 @@ static void on_appended(const struct myco_result *result, void *data)
     char id[MYCO_MESSAGE_ID_SIZE_MAX + 1];
     write_message_id(firing, id);
     record_rejection(firing, result);
+    remember_append(firing, result);
     if (result->status)
         on_item_fired(result->status, firing);
     else
@@ -166,13 +185,14 @@ static void push_job(struct firing *firing, const struct myco_jobs_record *sched
 }
 
 /* Publishes a due message or pushes a due job. If a stream stores the subject, the message is first
- * appended to it, with an ID that prevents duplicates. */
+ * appended to it, with an ID that prevents duplicates. Subscribers can block it for longer than the
+ * stream remembers that ID, so a retry does not append it again. */
 static void deliver_due_item(struct core_replica *replica, const struct myco_table_item *item,
-    const struct myco_jobs_record *record, uint64_t now_ms)
+    const struct myco_jobs_record *record, struct myco_due_index_item *indexed, uint64_t now_ms)
 {
     struct myco_core *core = replica->core;
     char id[MYCO_MESSAGE_ID_SIZE_MAX + 1];
-    if (is_firing(replica, item->key, item->version)) return;
+    if (core_jobs_is_firing(replica, item->key, item->version)) return;
     struct firing *firing = myco_alloc(sizeof *firing);
     *firing = (struct firing){.core = core,
         .septum = replica->septum,
@@ -194,7 +214,8 @@ static void deliver_due_item(struct core_replica *replica, const struct myco_tab
         .subject = record->subject, .id = myco_str(id), .data = record->data};
     firing->target_septum = stream;
     firing->target_shard = CORE_MOVE_ANY_SHARD;
-    if (stream)
+    if (!stream) indexed->last_append = MYCO_DUE_APPEND_UNKNOWN;
+    if (stream && indexed->last_append != MYCO_DUE_APPEND_STORED)
         core_stream_append(core, stream, &append, on_appended, firing);
     else
         publish_due_message(firing, id);
@@ -213,7 +234,7 @@ static bool awaits_subscriber(
            !myco_bus_count_receivers(core->bus, record->subject);
 }
 
-static void process_due_item(struct core_replica *replica, const struct myco_due_index_item *next)
+static void process_due_item(struct core_replica *replica, struct myco_due_index_item *next)
 {
     struct myco_table_item item;
     struct myco_jobs_record record;
@@ -232,12 +253,12 @@ static void process_due_item(struct core_replica *replica, const struct myco_due
     else if (!fires)
         log_due_outcome(replica, next->key, &record, &outcome);
     else if (!awaits_subscriber(replica, &record))
-        deliver_due_item(replica, &item, &record, context.now_ms);
+        deliver_due_item(replica, &item, &record, next, context.now_ms);
 }
 
 static void process_due_items(struct myco_core *core, struct core_replica *replica)
 {
-    const struct myco_due_index_item *due_item;
+    struct myco_due_index_item *due_item;
     uint64_t now_ms = core_expiry_now(replica);
     for (unsigned done = 0; !MYCO_AT_LIMIT(DUE_ITEMS_PER_STEP, done) &&
                             !MYCO_AT_LIMIT(FIRINGS, core->jobs->firing_count);

@@ -110,6 +110,9 @@ struct myco_slice core_jobs_schedule_queue_name(const struct myco_jobs_record *r
 void core_jobs_announce_cancellation(struct myco_core *core, const char *queue, const char *id);
 void core_jobs_drop_index(struct core_replica *replica);
 bool core_queue_has_worker(struct myco_core *core, const char *queue);
+/* Returns whether this version of a due item is being stored or published. */
+bool core_jobs_is_firing(
+    const struct core_replica *replica, struct myco_slice key, uint64_t version);
 void core_due_items_close(struct myco_core *core);
 
 /* These list queues and scheduled items as sequences of MessagePack maps (listing.c). */

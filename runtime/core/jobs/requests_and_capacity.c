@@ -134,6 +134,14 @@ static bool is_firing_now(const struct myco_jobs_record *record, uint64_t now_ms
            ((record->due_ms && record->due_ms <= now_ms) || record->last_fired_ms == now_ms);
 }
 
+static bool is_rejected_by_stream(
+    const struct core_replica *replica, const struct myco_table_item *item)
+{
+    const struct myco_due_index_item *indexed =
+        myco_due_index_find(replica->due_index->items, item->key, item->version);
+    return indexed && indexed->last_append == MYCO_DUE_APPEND_REJECTED;
+}
+
 static void compute_outcome(struct core_replica *replica, const struct myco_jobs_request *request,
     const struct myco_jobs_record *current, uint32_t added, struct myco_jobs_outcome *outcome)
 {
@@ -181,6 +189,11 @@ int core_serve_jobs_request(struct core_replica *replica, const struct core_requ
     if (exists && is_ahead)
         myco_job_queues_note_taken_ahead(
             core_jobs_queues(replica), myco_jobs_queue_name(request.key), record.priority);
+    if (exists && request.verb == MYCO_VERB_REMOVE && record.kind == MYCO_JOBS_DELAYED) {
+        request.is_rejected = is_rejected_by_stream(replica, &item);
+        if (request.is_rejected && core_jobs_is_firing(replica, item.key, item.version))
+            return MYCO_EFULL; /* The client retries, because this append may succeed. */
+    }
     const struct myco_jobs_record *current = exists ? &record : NULL;
     compute_outcome(replica, &request, current, 0, &outcome);
     if (outcome.err.code || (request.verb == MYCO_VERB_TAKE && !exists)) {

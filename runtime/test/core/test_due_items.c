@@ -165,16 +165,63 @@ static int cancel_while_appended(const char *id, bool is_schedule)
     return status;
 }
 
-/* A stream stores the subject, so a message is appended before it is published. */
-static void test_cancelled_while_appended(void)
+static void start_with_stream(const char *options)
 {
     struct myco_buf body = {0};
     cluster_start(1, 1, NO_STORE);
-    myco_core_stream_open(core_of(0), "log", "hyphae=1 level=disk", 0, on_reply, &reply);
+    myco_core_stream_open(core_of(0), "log", options, 0, on_reply, &reply);
     require(&reply, "create a stream");
     myco_command_set_subjects(&body, "log", "due");
     myco_core_submit(core_of(0), MYCO_COMMAND_SUBJECTS, &body, 0, on_reply, &reply);
     require(&reply, "give the stream a subject");
+}
+
+static uint64_t stored_message_count(void)
+{
+    return core_replica_find(core_of(0), septum_named(0, "log")->id, 0)->stream.partition->last;
+}
+
+static void test_stored_while_subscriber_blocks(void)
+{
+    enum { COUNT = 8 };
+    struct myco_bus_sub *subscription;
+    struct myco_sub_options options = {.window = 1, .slow = MYCO_SLOW_BLOCK, .waiting_max = 1};
+    start_with_stream("hyphae=1 dedupe=2s");
+    struct myco_bus *bus = myco_core_bus(core_of(0));
+    received = 0;
+    if (myco_bus_subscribe_with(
+            bus, myco_str("due"), &options, count_message, NULL, &subscription, NULL))
+        bail_out("cannot subscribe");
+    for (unsigned i = 0; i < COUNT; i++) delay(key_of(i).data, 0);
+    run_for(10000);
+    is_int(stored_message_count(), COUNT,
+        "a due message that waits for a subscriber beyond the deduplication window is stored once");
+    for (unsigned i = 0; i < COUNT; i++) {
+        myco_bus_ack(bus, subscription, 1);
+        run_for(1500);
+    }
+    is_int(received, COUNT, "the blocking subscriber still receives every message");
+    cluster_stop();
+}
+
+static void test_cancelled_while_rejected(void)
+{
+    start_with_stream("hyphae=1 entries=1 eviction=none");
+    delay("stored", 0);
+    run_for(500);
+    delay("rejected", 0);
+    run_for(2500);
+    is_int(schedule((struct myco_schedule){.verb = MYCO_SCHEDULE_CANCEL, .id = "rejected"}), 0,
+        "a due message that its stream rejects can be cancelled");
+    run_for(10000);
+    is_int(metric_of(0, MYCO_METRIC_TIMED_REJECTED), 0, "the cancelled message is not retried");
+    cluster_stop();
+}
+
+/* A stream stores the subject, so a message is appended before it is published. */
+static void test_cancelled_while_appended(void)
+{
+    start_with_stream("hyphae=1 level=disk");
     subscribe(0);
     delay("late", 200);
     is_int(cancel_while_appended("late", false), MYCO_ENOTFOUND,
@@ -226,6 +273,8 @@ int main(void)
     run_with_each_log(test_no_room);
     run_with_each_log(test_jobs);
     test_cancelled_while_appended();
+    test_stored_while_subscriber_blocks();
+    test_cancelled_while_rejected();
     test_readiness();
     return plan_done();
 }

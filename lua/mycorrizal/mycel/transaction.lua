@@ -165,8 +165,8 @@ end
 ---@param subject string The message's subject.
 ---@param item any The value to store in the message.
 ---@param options { key: string?, id: string?, headers: table?, bytes: boolean?, delay: any, at: number? }? For `key`,
---- `id`, `headers` and `bytes`, see stream:publish(). With `delay` or `at`, the transaction stores a delayed message,
---- which needs no stream, and cannot have a key or headers.
+--- `id`, `headers` and `bytes`, see stream:publish(). With a nonzero `delay` or `at`, the transaction stores a delayed
+--- message, which needs no stream, and cannot have a key or headers.
 function Transaction:publish(subject, item, options)
   check_open(self, "publish on", subject)
   self.items[#self.items + 1] = outbox.new_message_item(self.septum.node, subject, item, options)

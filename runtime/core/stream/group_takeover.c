@@ -24,8 +24,11 @@ void core_takeover_begin(struct core_partition *partition)
     struct myco_core *core = partition->replica->core;
     struct core_takeover *takeover = &partition->takeover;
     if (!myco_features_has(core->state->features_supported, MYCO_FEATURE_GROUP_TAKEOVER)) return;
+    /* A deleted message counts as acknowledged, but its handler may still be running. */
+    bool has_deleted = partition->live.count < partition->last;
     MYCO_LIST_EACH_OF (struct core_group, group, &partition->groups, link) {
-        group->awaits_reports = is_ordered(group) && group->ack_floor + 1 < partition->next;
+        group->awaits_reports =
+            is_ordered(group) && (has_deleted || group->ack_floor + 1 < partition->next);
         if (group->awaits_reports) takeover->id = core->run_id + ++core->streams->takeover_count;
     }
     takeover->started_ms = myco_now_ms(core->env);

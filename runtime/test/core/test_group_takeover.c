@@ -160,6 +160,26 @@ static void test_deleted_message(const char *options, bool fails_over, enum atte
     myco_sim_free(trio.sim);
 }
 
+static void test_expired_message_in_empty_stream(void)
+{
+    struct member busy, other;
+    stream_options = "replicas=2 retain=2s";
+    start_cluster();
+    join(&busy, core_at(1), 1, true);
+    publish("a");
+    join(&other, core_at(2), 8, false);
+    run_for(4000);
+    stop_primary(false);
+    run_for(5000);
+    publish("a");
+    is_int(
+        other.deliveries[2], 0, "a new primary of an empty partition waits for a running handler");
+    ack(&busy, 1);
+    run_for(200);
+    is_int(other.deliveries[2], 1, "the acknowledgement of the expired message ends that wait");
+    myco_sim_free(trio.sim);
+}
+
 static void test_order_added_later(bool closes_first)
 {
     struct member unordered = {0}, ordered;
@@ -296,5 +316,6 @@ int main(void)
         test_deleted_message("replicas=2 per_subject=1", true, end);
         test_deleted_message("replicas=2 messages=1", end % 2, end);
     }
+    test_expired_message_in_empty_stream();
     return plan_done();
 }

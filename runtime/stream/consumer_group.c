@@ -194,7 +194,9 @@ static void key_queue_remove(struct myco_group *group, const struct myco__slot *
     if (slot->key_prev) slot->key_prev->key_next = slot->key_next;
     if (slot->key_next) {
         slot->key_next->key_prev = slot->key_prev;
-        if (!slot->key_prev) ready_queue_push(group, slot->key_next);
+        uint8_t next_state = slot->key_next->status.state; /* It may predate the group's order. */
+        if (!slot->key_prev && (next_state == MYCO__SLOT_HELD || next_state == MYCO__SLOT_READY))
+            ready_queue_push(group, slot->key_next);
     } else if (slot->key_prev) {
         myco_map_put(&group->keys, slot->key, slot->key_prev);
     } else {
@@ -297,6 +299,7 @@ void myco_group_ack_delivered_up_to(struct myco_group *group, uint64_t last)
     remove_abandoned(group, 1, last);
     MYCO_OFFSETS_EACH (offset, &group->slots, 1, last)
         if (myco_group_awaits_ack(group, offset)) myco_group_ack(group, offset);
+    MYCO_OFFSETS_EACH (offset, &group->deleted_slots, 1, last) myco_group_ack(group, offset);
 }
 
 bool myco_group_message_has_failed(const struct myco_group *group, uint64_t offset)
@@ -395,6 +398,10 @@ static bool deliver_ready(struct myco_group *group, const struct myco_partition_
             set_slot_state(group, slot, MYCO__SLOT_NEW, 0); /* It must join its key's queue. */
             continue;
         }
+        if (slot->key_prev) {
+            set_slot_state(group, slot, MYCO__SLOT_HELD, 0);
+            continue;
+        }
         if (must_await_commit(group, partition) &&
             slot->ready_change_number > group->committed_changes)
             return false;
@@ -456,13 +463,13 @@ static bool advance_cursor(struct myco_group *group, const struct myco_partition
 static bool admit_slot(struct myco_group *group, struct myco__slot *slot, uint64_t key)
 {
     uint8_t order_mode = group->options.order_mode;
-    if (order_mode != MYCO_ORDER_NONE &&
-        !key_queue_append(group, slot, order_mode == MYCO_ORDER_ALL ? 0 : key)) {
-        if (slot->status.due_ms) mark_dirty(group, slot->offset, slot->offset);
-        set_slot_state(group, slot, MYCO__SLOT_HELD, 0);
-    } else if (slot->status.state == MYCO__SLOT_NEW && slot->status.due_ms > group->now_ms) {
+    bool is_first = order_mode == MYCO_ORDER_NONE ||
+                    key_queue_append(group, slot, order_mode == MYCO_ORDER_ALL ? 0 : key);
+    if (slot->status.state != MYCO__SLOT_NEW) return false;
+    if (slot->status.due_ms > group->now_ms)
         set_slot_state(group, slot, MYCO__SLOT_WAITING, slot->status.due_ms);
-    }
+    else if (!is_first)
+        set_slot_state(group, slot, MYCO__SLOT_HELD, 0);
     return slot->status.state == MYCO__SLOT_NEW;
 }
 

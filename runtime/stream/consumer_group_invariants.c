@@ -7,7 +7,7 @@ static void check_key_queue(const struct myco_group *group, const struct myco__s
 {
     MYCO_ASSERT_IF(slot->status.state == MYCO__SLOT_HELD, slot->has_key && slot->key_prev);
     if (!slot->has_key) return;
-    MYCO_ASSERT_IF(slot->key_prev, slot->status.state == MYCO__SLOT_HELD);
+    MYCO_ASSERT(slot->status.state != MYCO__SLOT_NEW);
     MYCO_ASSERT_IF(slot->key_prev, slot->key_prev->key_next == slot);
     MYCO_ASSERT_IF(slot->key_prev, slot->key_prev->key == slot->key);
     MYCO_ASSERT_IF(slot->key_prev, slot->key_prev->offset < slot->offset);

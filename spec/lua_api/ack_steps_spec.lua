@@ -17,4 +17,16 @@ describe("a consumer with the option ack_steps", function()
     helper.wait_until("all messages", 30, function() return handled_count >= 30 end)
     assert.equal(0, assert(stream:info())[1].groups[1].failures)
   end)
+
+  it("extends a waiting message before its first handler has started", function()
+    local folder <const> = helper.new_folder()
+    local _ <close> = setmetatable({}, { __close = function() helper.remove(folder) end })
+    local node <close> = helper.open_node(folder)
+    local stream <const> = assert(node.cytoplasm:stream("stepped", {}))
+    local consumer <close> = assert(stream:consume("g", { ack_steps = { "2s" } }, function() end))
+    consumer:pause() ---@diagnostic disable-line: invisible
+    assert(stream:publish("step", 1))
+    task.sleep "3s"
+    assert.equal(0, assert(stream:info())[1].groups[1].failures)
+  end)
 end)

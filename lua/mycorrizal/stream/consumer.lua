@@ -244,7 +244,7 @@ function M.open(stream, name, options, handler, is_guest)
   local consumer = setmetatable({
     node = stream.node, name = name, stream = stream, handler = handler, queue = {}, first = 1, last = 0, working = 0,
     parallel = options.parallel ~= 0 and options.parallel or 1, ack_ms = shortest_ack_ms(group_config),
-    handlings = {}, shares_order = name and options.order,
+    handlings = {}, shares_order = name and options.order, last_start_ms = loop.now_ms(),
   }, Consumer)
   scheduler.waiting_task()
   session_resources.track(consumer)

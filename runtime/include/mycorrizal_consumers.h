@@ -47,7 +47,7 @@ struct myco_consume_options {
     unsigned ack_ms;
     /* Delay before the first retry in milliseconds. It doubles with each retry. (default: 1,000) */
     unsigned backoff_ms;
-    /* Maximum retry delay in milliseconds. (default: 60,000, or `backoff_ms` if that is longer) */
+    /* Maximum retry delay in milliseconds. (default: 60,000) */
     unsigned backoff_ms_max;
     /* Maximum number of unacknowledged messages at this consumer. Each partition can always deliver
      * one message, even if that exceeds this limit. The size of the messages does not count.

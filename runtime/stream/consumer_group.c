@@ -118,8 +118,7 @@ void myco_group_set_options(struct myco_group *group, const struct myco_group_op
     options.ack_timeout_ms = or_default_u32(requested->ack_timeout_ms, DEFAULT_ACK_TIMEOUT_MS);
     options.attempts_max = requested->attempts_max < UINT16_MAX ? requested->attempts_max : 0;
     options.backoff_ms = or_default_u32(requested->backoff_ms, DEFAULT_BACKOFF_MS);
-    options.backoff_ms_max =
-        or_default_u32(requested->backoff_ms_max, max_u32(options.backoff_ms, BACKOFF_MS_MAX));
+    options.backoff_ms_max = or_default_u32(requested->backoff_ms_max, BACKOFF_MS_MAX);
     options.pending_max = or_default_u32(requested->pending_max, DEFAULT_PENDING_MAX);
     if (options.pending_max > MYCO_GROUP_SPAN_MAX) options.pending_max = MYCO_GROUP_SPAN_MAX;
     options.idle_ms = requested->idle_ms;

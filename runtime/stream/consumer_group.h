@@ -42,7 +42,7 @@ enum myco_group_delivery_order { MYCO_ORDER_NONE, MYCO_ORDER_KEY, MYCO_ORDER_ALL
 struct myco_group_options {
     uint32_t ack_timeout_ms;             /* The ack timeout. 0 means 30,000. */
     uint32_t attempts_max;               /* 0 means no limit. */
-    uint32_t backoff_ms, backoff_ms_max; /* 0 means 1,000, and 60,000 or `backoff_ms`. */
+    uint32_t backoff_ms, backoff_ms_max; /* 0 means 1,000 and 60,000. */
     uint32_t pending_max;                /* The most unacked messages in progress. 0 means 1,024. */
     uint32_t idle_ms;   /* The group expires after this idle time, unless it is 0. */
     uint8_t order_mode; /* enum myco_group_delivery_order */

@@ -296,10 +296,10 @@ end
 --- maximum number of times that a message is retried. After the last retry, the message moves to the stream given in
 --- the option `dead_letters`. The option `ack` is the time within which a message must be acknowledged (default:
 --- "30s"). To get more time, call msg:extend_ack(). `backoff` is the first retry delay (default: "1s"). The delay
---- doubles with each retry, up to `backoff_max` (default: "1m", or a longer `backoff`). With order = "key", only one
---- message per key is processed at a time. With order = "all", only one message per partition is processed at a time.
---- `parallel` is the number of concurrent handlers (default: 1). `in_flight` limits the unacknowledged messages of this
---- consumer (default: 256).
+--- doubles with each retry, up to `backoff_max` (default: "1m"). With order = "key", only one message per key is
+--- processed at a time. With order = "all", only one message per partition is processed at a time. `parallel` is the
+--- number of concurrent handlers (default: 1). `in_flight` limits the unacknowledged messages of this consumer
+--- (default: 256).
 --- `pending` limits the group's unacknowledged messages per partition (default: 1,024). If you set the option `idle`,
 --- the group is deleted after it has been unused for that long. The options `parallel` and `in_flight` apply only to
 --- this consumer, not to its whole group. All other options apply to the whole group. If consumers pass different

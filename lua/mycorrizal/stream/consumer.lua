@@ -224,8 +224,9 @@ local function group_options(node, options)
 end
 
 local function shortest_ack_ms(group_config)
-  if group_config.ack_steps[1] then return math.min(table.unpack(group_config.ack_steps)) end
-  return group_config.ack ~= 0 and group_config.ack or DEFAULT_ACK_TIMEOUT_MS
+  local shortest_ms = group_config.ack
+  if group_config.ack_steps[1] then shortest_ms = math.min(table.unpack(group_config.ack_steps)) end
+  return shortest_ms ~= 0 and shortest_ms or DEFAULT_ACK_TIMEOUT_MS
 end
 
 --- Joins a consumer group of a stream. See Stream:consume().

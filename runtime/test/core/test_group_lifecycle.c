@@ -104,7 +104,7 @@ static void test_retry_delay_survives_reloads(unsigned message_count)
     }
     for (unsigned round = 0; round < 3; round++) {
         run_for(6000);
-        acknowledge("later", 0); /* Ends idle mode, and changes nothing. */
+        acknowledge("later", 0);                 /* Ends idle mode, and changes nothing. */
         core_groups_close(partition_of(stream)); /* As after a restart or a failover. */
         core_groups_load(partition_of(stream));
         if (round == 1) acknowledge("later", message_count);

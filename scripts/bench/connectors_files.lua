@@ -48,7 +48,8 @@ local function workbook_read()
   end), lines(count, function(place) return kit.into_file(nil, place, PYTHON, "-c", READ, made .. "/out.xlsx") end)
 end
 
-local COPY_AND_SYNC <const> = 'build/copy/usr/bin/rclone --config /dev/null copy "$1" "$2" && sync -d "$2"/* "$2"'
+local COPY_AND_SYNC <const> =
+  'build/pipeline-peers/bin/rclone --config /dev/null copy "$1" "$2" && sync -d "$2"/* "$2"'
 
 -- Copies files of 64 KiB. Both tools hash them, and each file is synced, which rclone does not do by itself.
 local function documents()

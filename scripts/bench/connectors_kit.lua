@@ -98,8 +98,7 @@ end
 -- One that is unpacked in build/, with a configuration and a port.
 function M.other(configuration, argv)
   local values <const> = { PORT = free_port(), INSIDE = free_port(), OWN = M.new_place() }
-  values.SYSLOG, values.HTTP = TOP .. "/build/syslog/usr", TOP .. "/build/http/usr"
-  values.LIBRARIES = M.call("bash", "-c", ("printf %%s %s/lib/*-linux-gnu"):format(values.SYSLOG))
+  values.PEERS = TOP .. "/build/pipeline-peers/bin"
   helper.write(values.OWN .. "/conf", place(configuration, values))
   local words <const> = {}
   for i, word in ipairs(argv) do words[i] = place(word, values) end

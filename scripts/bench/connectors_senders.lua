@@ -23,13 +23,12 @@ template(name="line" type="list" option.jsonf="on") {
 input(type="imptcp" address="127.0.0.1" port="@PORT" ruleset="all")
 ruleset(name="all") { action(type="omfile" file="@OWN/out.jsonl" template="line" ioBufferSize="64k" flushOnTXEnd="on") }
 ]],
-  { "env", "LD_LIBRARY_PATH=@LIBRARIES", "@SYSLOG/sbin/rsyslogd", "-n", "-f", "@OWN/conf", "-i", "@OWN/pid",
-    "-M", "@LIBRARIES/rsyslog" },
+  { "@PEERS/rsyslogd", "-n", "-f", "@OWN/conf", "-i", "@OWN/pid" },
 }
 local SYSLOG_NG <const> = {
   [[
-@version: 3.38
-options { keep-hostname(yes); use-dns(no); dns-cache(no); stats-freq(0); log-msg-size(65536); };
+@version: current
+options { keep-hostname(yes); use-dns(no); dns-cache(no); stats(freq(0)); log-msg-size(65536); };
 source s { network(ip("127.0.0.1") port(@PORT) transport("tcp") flags(no-parse) log-iw-size(10000)); };
 parser p { json-parser(prefix(".j.")); };
 destination d {
@@ -37,9 +36,8 @@ destination d {
 };
 log { source(s); parser(p); destination(d); flags(flow-control); };
 ]],
-  { "env", "LD_LIBRARY_PATH=@LIBRARIES:@SYSLOG/lib/syslog-ng", "@SYSLOG/sbin/syslog-ng", "-F", "-f", "@OWN/conf",
-    "--no-caps", "-R", "@OWN/persist", "-p", "@OWN/pid", "-c", "@OWN/control",
-    "--module-path=@SYSLOG/lib/syslog-ng/3.38" },
+  { "@PEERS/syslog-ng", "-F", "-f", "@OWN/conf", "--no-caps", "-R", "@OWN/persist", "-p", "@OWN/pid",
+    "-c", "@OWN/control" },
 }
 -- A body is only read, and so known to the log, when it is passed on.
 local NGINX <const> = {
@@ -58,7 +56,7 @@ http {
   }
 }
 ]],
-  { "@HTTP/sbin/nginx", "-p", "@OWN", "-c", "@OWN/conf" },
+  { "@PEERS/nginx", "-p", "@OWN", "-c", "@OWN/conf" },
 }
 
 -- ── Ways ──

@@ -172,7 +172,7 @@ http {
 }
 ]]
 
-local function start_nginx() return kit.other(NGINX, { "@HTTP/sbin/nginx", "-p", "@OWN", "-c", "@OWN/conf" }) end
+local function start_nginx() return kit.other(NGINX, { "@PEERS/nginx", "-p", "@OWN", "-c", "@OWN/conf" }) end
 
 local function sent(count, at_once)
   return function()

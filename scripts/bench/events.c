@@ -342,7 +342,7 @@ int main(int argc, char **argv)
     count = (unsigned)atoi(argv[4]);
     port = argc > 5 ? (unsigned)atoi(argv[5]) : 0;
     if (!subs || subs > SUBS_MAX || !count) fail("1 to 16 subscribers, and some messages");
-    base = 20000 + (unsigned)getpid() % 20000;
+    base = 20000 + (unsigned)getpid() % 10000; /* Below the ephemeral ports. */
     char name[] = "/tmp/mycorrizal-events-XXXXXX";
     folder = mkdtemp(name);
     if (!folder) fail("no folder for the nodes");

@@ -77,9 +77,11 @@ local function listeners(step, tool, count, work)
     measure(function() return kit.other(table.unpack(tool)) end)
 end
 
+local AB <const> = 'LD_LIBRARY_PATH=$(echo build/http/usr/lib/*-linux-gnu) exec build/http/usr/bin/ab "$@"'
+
 local function post(count, path)
   return function(port)
-    local said <const> = call("build/http/usr/bin/ab", "-q", "-k", "-n", tostring(count), "-c", "64", "-T",
+    local said <const> = call("bash", "-c", AB, "-", "-q", "-k", "-n", tostring(count), "-c", "64", "-T",
       "application/json", "-p", path, ("http://127.0.0.1:%d/"):format(port))
     if said:find "Non%-2xx" then error(said, 0) end
   end

@@ -128,8 +128,9 @@ static void run_nats(const char *port)
     config.Storage = js_FileStorage;
     config.Replicas = 3;
     natsStatus made = NATS_ERR;
-    for (int i = 0; made != NATS_OK && i < 100; i++) { /* its leaders are elected first */
-        made = js_AddStream(NULL, js, &config, NULL, NULL);
+    options.Wait = 2000; /* The servers ignore the request until they have elected a leader. */
+    for (int i = 0; made != NATS_OK && i < 100; i++) {
+        made = js_AddStream(NULL, js, &config, &options, NULL);
         if (made != NATS_OK) usleep(100000);
     }
     check(made, "make a stream");

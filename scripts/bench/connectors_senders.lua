@@ -42,7 +42,7 @@ log { source(s); parser(p); destination(d); flags(flow-control); };
 -- A body is only read, and so known to the log, when it is passed on.
 local NGINX <const> = {
   [[
-daemon off; master_process off; pid @OWN/pid; error_log stderr crit;
+daemon off; master_process off; user nobody nogroup; pid @OWN/pid; error_log stderr crit;
 events { worker_connections 1000; }
 http {
   log_format body escape=none $request_body;
@@ -56,7 +56,7 @@ http {
   }
 }
 ]],
-  { "@PEERS/nginx", "-p", "@OWN", "-c", "@OWN/conf" },
+  { "@PEERS/nginx", "-e", "stderr", "-p", "@OWN", "-c", "@OWN/conf" },
 }
 
 -- ── Ways ──

@@ -159,7 +159,7 @@ end
 
 -- It has a line in its log for each request, and gives the files of its folder. Its time is not counted.
 local NGINX <const> = [[
-daemon off; master_process off; pid @OWN/pid; error_log stderr crit;
+daemon off; master_process off; user nobody nogroup; pid @OWN/pid; error_log stderr crit;
 events { }
 http {
   log_format line $status;
@@ -172,7 +172,9 @@ http {
 }
 ]]
 
-local function start_nginx() return kit.other(NGINX, { "@PEERS/nginx", "-p", "@OWN", "-c", "@OWN/conf" }) end
+local function start_nginx()
+  return kit.other(NGINX, { "@PEERS/nginx", "-e", "stderr", "-p", "@OWN", "-c", "@OWN/conf" })
+end
 
 local function sent(count, at_once)
   return function()

@@ -169,9 +169,11 @@ static void paths(void)
         {"/a/b", "/a%2Fb", false},
         {"/", "/", true},
     };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++)
-        is_int(http_route_matches(cases[i].pattern, myco_str(cases[i].path)), cases[i].matches,
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct myco_slice path = myco_bytes(cases[i].path, strlen(cases[i].path));
+        is_int(http_route_matches(cases[i].pattern, path), cases[i].matches,
             "the route pattern %s is compared with the path %s", cases[i].pattern, cases[i].path);
+    }
 }
 
 /* ── Certificates ── */

@@ -69,7 +69,7 @@ static void test_malformed_commands(void)
         {"*1\r\n$+1\r\n", "bad: invalid bulk length"}, {"*1\r\n:1\r\n", "bad: expected '$'"},
         {"*1\r\n$99999999999999999999999999999999999999999", "bad: invalid bulk length"}};
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++)
-        is_str(read_all(myco_str(cases[i].text), 1000, 5), cases[i].shown,
+        is_str(read_all(myco_bytes(cases[i].text, strlen(cases[i].text)), 1000, 5), cases[i].shown,
             "the malformed command %.6s is rejected", cases[i].text);
 }
 
@@ -97,7 +97,8 @@ static void test_numbers(void)
     static const char *const none[] = {"", "-", "+1", " 1", "1 ", "01", "-0", "1.5",
         "9223372036854775808", "-9223372036854775809", "18446744073709551617"};
     for (size_t i = 0; i < sizeof none / sizeof *none; i++)
-        ok(!myco_resp_number(myco_str(none[i]), &number), "'%s' is rejected as a number", none[i]);
+        ok(!myco_resp_number(myco_bytes(none[i], strlen(none[i])), &number),
+            "'%s' is rejected as a number", none[i]);
 }
 
 static void test_replies(void)

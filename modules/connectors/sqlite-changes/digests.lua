@@ -123,9 +123,12 @@ end
 ---@return string? message
 ---@return string? code
 function M.record_differences(session, part, rows, is_first)
-  local captured <const>, ok, message, code = part.captured, true, nil, nil
-  if is_first then ok, message, code = session:query("delete from " .. captured.digest_table) end
-  if ok then ok, message, code = record_missing_rows(session, part) end
+  local captured <const> = part.captured
+  if is_first then
+    local deleted <const>, message <const>, code <const> = session:query("delete from " .. captured.digest_table)
+    if not deleted then return nil, message, code end
+  end
+  local ok <const>, message <const>, code <const> = record_missing_rows(session, part)
   if not ok then return nil, message, code end
   local new_digest <const> = ("nullif(%s, (select digest from %s as d where %s))"):format(
     digest_sql(captured), captured.digest_table, join_keys(captured.keys, "d.K = +r.N", " and "))

@@ -18,8 +18,8 @@ enum { READ_FROM = 1, READ_START = 2, READ_COUNT_AND_WAIT = 10 };
 static bool continue_read_at_end(struct core_op *op, const struct myco_result *result)
 {
     struct myco_reader request = myco_reader(op->value.data, op->value.size);
-    if (myco_read_u8(&request) != CORE_VERB_READ || myco_read_u8(&request) != MYCO_FROM_END)
-        return false;
+    uint8_t verb = myco_read_u8(&request), from = myco_read_u8(&request);
+    if (verb != CORE_VERB_READ || from != MYCO_FROM_END) return false;
     uint64_t wait_ms = myco_read_u64(&request), count = myco_read_u32(&request);
     (void)myco_read_u32(&request); /* The wait, which is 0 so far. */
     struct myco_reader page = myco_reader(result->value.data, result->value.size);

@@ -161,7 +161,8 @@ describe("a replica table that is filled through transform steps", function()
     workflow.succeed(to.folder, (steps:gsub(" or n == 9", "")))
     assert.equal("3", to.sqlite:ask "select id from items")
     from.postgres:ask "update items set n = 9 where id = 2"
-    workflow.run(to.folder, steps)
+    workflow.run(to.folder, steps) -- The delete of one branch must not remove the row that the other writes.
+    assert.equal("2\n3", to.sqlite:ask "select id from items order by 1")
     from.postgres:ask "update items set mail = 'new' where id = 2"
     assert.matches("several tables or branches", workflow.run(to.folder, steps).err)
     assert.equal("2\n3", to.sqlite:ask "select id from items order by 1")

@@ -14,6 +14,7 @@ local loop <const> = require "mycorrizal.io.loop"
 local position_history <const> = require "mycorrizal.workflow.engine.position_history"
 local read_ahead_limit <const> = require "mycorrizal.workflow.engine.read_ahead_limit"
 local replica_key <const> = require "mycorrizal.workflow.engine.replica_key"
+local replica_write_lock <const> = require "mycorrizal.workflow.engine.replica_write_lock"
 local row_order <const> = require "mycorrizal.workflow.failures.row_order"
 local task <const> = require "mycorrizal.task"
 local write_latency <const> = require "mycorrizal.workflow.engine.write_latency"
@@ -176,6 +177,8 @@ local function write_batch(self, batch, range, store_failures)
     end
     local started_ms = loop.now_ms()
     self.waiting = record_count
+    local lock <close> = replica_write_lock.request(self, range)
+    if lock then lock:wait() end
     ok, failures, code =
       run.retrier:write(self.step.name, write_range, attempt_write, self, rejections, write_range, range.pauses)
     local took_ms <const> = loop.now_ms() - started_ms

@@ -1,35 +1,52 @@
--- Tests the lock that keeps a delete which a step has made apart from the writes of other branches.
+-- Tests the lock that keeps a delete which a step has made apart from the first write of another branch.
 
 local replica_write_lock <const> = require "mycorrizal.workflow.engine.replica_write_lock"
 local task <const> = require "mycorrizal.task"
 
 describe("the writes of several branches to one database", function()
-  local step, events
-  before_each(function() step, events = { side = { positions = true } }, {} end)
+  local run, step, events
+  before_each(function() run, step, events = { edges = {} }, { side = { positions = true } }, {} end)
 
-  local function start_write(name, makes_deletes)
-    local replica <const> = { is_shared = true, findings = function() return { { makes_deletes = makes_deletes } } end }
+  local function new_edge(name, makes_deletes)
+    local replica <const> = { is_shared = true, path = { "source", "filter" }, written_tables = {} }
+    function replica.findings() return { { makes_deletes = makes_deletes } } end
+    table.insert(run.edges, { name = name, run = run, step = step, replica = replica })
+    return run.edges[#run.edges]
+  end
+
+  local function start_write(edge, operation)
+    local batch <const> = { column = function(_, field) return { field == "_op" and operation or "items" } end }
     return task.spawn(function()
-      local lock <close> = assert(replica_write_lock.request({ step = step, replica = replica }, {}))
+      local lock <close> = assert(replica_write_lock.request(edge, batch, {}))
       lock:wait()
-      events[#events + 1] = "+" .. name
+      events[#events + 1] = "+" .. edge.name
       task.sleep "20ms"
-      events[#events + 1] = "-" .. name
+      events[#events + 1] = "-" .. edge.name
+      lock:mark_written()
     end)
   end
 
-  it("overlap unless a step has made deletes, and start in order", function()
-    local writes <const> = { start_write "a", start_write "b", start_write("c", true), start_write "d" }
-    for _, write in ipairs(writes) do write:join() end
-    assert.matches("^%+a%+b%-[ab]%-[ab]%+c%-c%+d%-d$", table.concat(events))
+  local function events_of(...)
+    for _, write in ipairs { ... } do write:join() end
+    local text <const> = table.concat(events)
+    events = {}
+    return text
+  end
+
+  it("overlap, except a step's deletes and a first write to a table", function()
+    local a <const>, b <const>, c <const> = new_edge("a", true), new_edge "b", new_edge "c"
+    assert.equal("+a-a+b-b", events_of(start_write(a, "delete"), start_write(b, "update")))
+    assert.equal("+c-c+a-a", events_of(start_write(c, "update"), start_write(a, "delete")))
+    assert.matches("^%+a%+b%+c",
+      events_of(start_write(a, "delete"), start_write(b, "update"), start_write(c, "insert")))
   end)
 
   it("continue after a waiting write is cancelled", function()
-    local first <const>, cancelled <const> = start_write("a", true), start_write("b", true)
-    local last <const> = start_write "c"
+    local first <const> = start_write(new_edge("a", true), "delete")
+    local cancelled <const> = start_write(new_edge "b", "update")
+    local last <const> = start_write(new_edge("c", true), "delete")
     task.yield()
     cancelled:cancel()
-    for _, write in ipairs { first, cancelled, last } do write:join() end
-    assert.equal("+a-a+c-c", table.concat(events))
+    assert.matches("^%+a%+c%-[ac]%-[ac]$", events_of(first, cancelled, last))
   end)
 end)

@@ -159,13 +159,15 @@ function M.groups_of(tables, adapter, batch, has_changes)
   local target, message, code = false, nil, nil ---@type any, string?, string?
   if has_changes then target, message, code = describe_target(handle, adapter, batch) end
   if target == nil then return nil, message, code end
-  if adapter.checked_at ~= at then -- A repeated write may find its own rows in the table.
+  -- A repeated write may find its own rows in the table, so it is checked again only if the table has a new writer.
+  local is_shared <const> = target and target.is_shared
+  if adapter.checked_at ~= at or is_shared and not adapter.was_shared then
     local count <const> = batch:count()
     local ok
     ok, message, code = check_appended(handle, at, adapter, batch)
     if ok and target then ok, message, code = at.replica:check_key(batch, at.source_range, target) end
     if not ok then return nil, message, code end
-    adapter.checked_at = at
+    adapter.checked_at, adapter.was_shared = at, is_shared
     if batch:count() ~= count then return false end
   end
   if not at.replica.omits_fields then return adapter.rows:groups() end

@@ -59,6 +59,7 @@ local ALTERS_PER_BATCH_MAX <const> = 100 -- the maximum number of times that a t
 ---@field source string? A source table whose change records this table receives.
 ---@field batch_tables table<string, true>? All source tables whose records it receives in this batch.
 ---@field checked_at table? The range of the last batch that replica_table.lua has accepted.
+---@field was_shared boolean? The table had another writer at that time.
 ---@field future_key string[]? The key that the table gets after its copy. See table_key.lua.
 ---@field lacks_shadow table? The states of the copies when it was found that the table cannot have a shadow.
 ---@field unnumbered table<string, boolean>? The columns whose missing automatic numbering has been logged.

@@ -146,11 +146,19 @@ local function is_already_written(self, range)
   return true
 end
 
+local function write_under_lock(self, rejections, at)
+  local lock <close> = replica_write_lock.request(self, rejections.batch, at.source_range)
+  if lock then lock:wait() end
+  local ok <const>, message, code = rejections:write(at)
+  if ok and lock then lock:mark_written() end
+  return ok, message, code
+end
+
 -- Writes a batch once. If the destination names the source table that made it fail, that table may be paused, but only
 -- after a second attempt, because the destination's description of the table may have been outdated.
 local function attempt_write(self, rejections, at, pauses, is_repeated)
   at.failed_table = nil
-  local ok <const>, message, code = rejections:write(at)
+  local ok <const>, message, code = write_under_lock(self, rejections, at)
   if ok ~= nil or not (pauses and at.copy_states and at.copy_states[at.failed_table]) then return ok, message, code end
   if pauses.is_enabled and not is_repeated then return attempt_write(self, rejections, at, pauses, true) end
   return pauses:report(self.step.name, at.failed_table, message, code)
@@ -177,8 +185,6 @@ local function write_batch(self, batch, range, store_failures)
     end
     local started_ms = loop.now_ms()
     self.waiting = record_count
-    local lock <close> = replica_write_lock.request(self, range)
-    if lock then lock:wait() end
     ok, failures, code =
       run.retrier:write(self.step.name, write_range, attempt_write, self, rejections, write_range, range.pauses)
     local took_ms <const> = loop.now_ms() - started_ms

@@ -27,6 +27,7 @@ local M <const> = {}
 ---@field omits_fields boolean? The source sends whole rows, and a step can omit some of their fields.
 ---@field may_change_metadata boolean? A step can change or remove `_op` or `_unchanged`.
 ---@field is_shared boolean The destination has further paths.
+---@field written_tables table<string|false, true> The `_table` of written rows. See replica_write_lock.lua.
 ---@field warn fun(message: string) Logs a warning, once.
 ---@field private lineages table<string, myco.workflow.lineage>
 ---@field private mentioned table<string, boolean>
@@ -50,7 +51,7 @@ function M.new(edge, path)
   if not keys or path[1].origin then return nil end
   local warned <const> = {}
   local self <const> = setmetatable({
-    path = path, engine = edge.run.engine, lineages = {}, mentioned = {}, key = {},
+    path = path, engine = edge.run.engine, lineages = {}, mentioned = {}, key = {}, written_tables = {},
     is_shared = edge.id ~= edge.step.name,
     warn = function(message)
       if not warned[message] then edge.run:context(edge.step, {}).log("warn", message) end

@@ -168,6 +168,30 @@ describe("a replica table that is filled through transform steps", function()
     assert.equal("2\n3", to.sqlite:ask "select id from items order by 1")
   end)
 
+  it("receives a filter's delete while another source retries a write that needs a row of the same batch", function()
+    local tables <const> = [[create table customers (id int primary key, status text);
+      create table orders (id int primary key, customer int)]]
+    local owner <const> = to.postgres:as_owner() -- The writes of a superuser skip foreign key checks.
+    owner:ask(tables)
+    from.postgres:ask(tables .. "; insert into customers values (2, 'open')")
+    workflow.succeed(to.folder, ([[{ "postgres-changes", name = "a", url = %q, tables = { "orders" } },
+      { "postgres-changes", name = "b", url = %q, tables = { "customers" } },
+      { "filter", name = "open", after = "b", where = "status == 'open'" },
+      { "postgres", after = { "a", "open" }, url = %q }]]):format(from.postgres.url, from.postgres.url, owner.url))
+    owner:ask "alter table orders add foreign key (customer) references customers"
+    local process <const> =
+      helper.spawn { helper.build .. "/bin/mycorrizal", "workflow", "run", to.folder .. "/flow.lua" }
+    finally(function()
+      process:kill "sigkill"
+      process:wait_end()
+    end)
+    from.postgres:ask "insert into orders values (1, 3)"
+    helper.wait_until("the failed write", 60, function() return process.err:find "violates foreign key" end)
+    from.postgres:ask "begin; update customers set status = 'closed'; insert into customers values (3, 'open'); commit"
+    helper.wait_until("the order", 30, function() return owner:ask "select customer from orders" == "3" end)
+    assert.equal("3", owner:ask "select id from customers")
+  end)
+
   for number, engine in ipairs(ENGINES) do
     local target <const> = ENGINES[number % 3 + 1]
     it(("deletes a row that a route step moves to another table, from %s to %s"):format(engine, target), function()

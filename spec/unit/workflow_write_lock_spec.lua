@@ -5,7 +5,10 @@ local task <const> = require "mycorrizal.task"
 
 describe("the writes of several branches to one database", function()
   local run, step, events
-  before_each(function() run, step, events = { edges = {} }, { side = { positions = true } }, {} end)
+  before_each(function()
+    run, events = { edges = {} }, {}
+    step = { side = { options = { tables = true } }, options = { tables = { ["shop.goods"] = "public.Items" } } }
+  end)
 
   local function new_edge(name, makes_deletes)
     local replica <const> = { is_shared = true, path = { "source", "filter" }, written_tables = {} }
@@ -14,8 +17,9 @@ describe("the writes of several branches to one database", function()
     return run.edges[#run.edges]
   end
 
-  local function start_write(edge, operation)
-    local batch <const> = { column = function(_, field) return { field == "_op" and operation or "items" } end }
+  local function start_write(edge, operation, table_name)
+    local record <const> = { _op = operation, _table = table_name or "items" }
+    local batch <const> = { column = function(_, field) return { record[field] } end }
     return task.spawn(function()
       local lock <close> = assert(replica_write_lock.request(edge, batch, {}))
       lock:wait()
@@ -39,6 +43,12 @@ describe("the writes of several branches to one database", function()
     assert.equal("+c-c+a-a", events_of(start_write(c, "update"), start_write(a, "delete")))
     assert.matches("^%+a%+b%+c",
       events_of(start_write(a, "delete"), start_write(b, "update"), start_write(c, "insert")))
+  end)
+
+  it("wait for a step's deletes only if they go to the same destination table", function()
+    local a <const>, b <const> = new_edge("a", true), new_edge "b"
+    assert.matches("^%+a%+b", events_of(start_write(a, "delete"), start_write(b, "update", "orders")))
+    assert.equal("+a-a+b-b", events_of(start_write(a, "delete"), start_write(b, "update", "shop.goods")))
   end)
 
   it("continue after a waiting write is cancelled", function()

@@ -27,7 +27,7 @@ local M <const> = {}
 ---@field omits_fields boolean? The source sends whole rows, and a step can omit some of their fields.
 ---@field may_change_metadata boolean? A step can change or remove `_op` or `_unchanged`.
 ---@field is_shared boolean The destination has further paths.
----@field written_tables table<string|false, true> The `_table` of written rows. See replica_write_lock.lua.
+---@field written_tables table<string, true> The `_table` of written rows. See replica_write_lock.lua.
 ---@field warn fun(message: string) Logs a warning, once.
 ---@field private lineages table<string, myco.workflow.lineage>
 ---@field private mentioned table<string, boolean>

@@ -1,9 +1,10 @@
 -- A lock for the edges that apply changes (CDC) to one database. Before an edge applies a delete that a step has made,
 -- it checks whether another edge has ever written to that table (replica_key.lua). Such a write must not overlap
--- another edge's first write to a table, whose row it could delete. All other writes are concurrent.
+-- another edge's first write to that table, whose row it could delete. All other writes are concurrent.
 --
 -- The lock covers one attempt, because a retry may need another edge's rows, for example for a foreign key.
 
+local table_mapping <const> = require "mycorrizal.connector.table_mapping"
 local wait_for_wake <const> = require "mycorrizal.util.wait_for_wake"
 
 local M <const> = {}
@@ -13,30 +14,45 @@ local M <const> = {}
 ---@field queue myco.workflow.write_lock_request[] The open requests for the destination, oldest first. One per edge.
 ---@field replica myco.workflow.replica_edge
 ---@field batch myco.record.batch
----@field makes_deletes boolean
----@field is_first boolean
+---@field deletes_from table<string, true> The tables that may receive a step's deletes.
+---@field first_writes table<string, true> The tables that receive their first rows from this edge.
 ---@field wake fun()?
 local Request <const> = {}
 Request.__index = Request
 
 local queues_by_step <const> = setmetatable({}, { __mode = "k" })
 
--- Returns the set of the tables that receive their first rows from the edge with this batch.
-local function find_new_tables(replica, batch)
-  local new_tables <const>, operations = {}, nil
+-- Returns the name by which requests compare a destination table. Two tables may share it, but one never has two.
+local function lock_name(options, source_table)
+  local name <const> = table_mapping.find(options, source_table) or source_table
+  return (name:lower():match("[^.]*$"):gsub("%W", ""))
+end
+
+-- Returns the sets of the source tables that have deletes in a batch, and of those that have their first rows in it.
+local function classify_tables(replica, batch)
+  local with_deletes <const>, new <const>, operations <const> = {}, {}, batch:column "_op"
   for row, name in pairs(batch:column "_table") do
-    if not replica.written_tables[name] then
-      operations = operations or batch:column "_op"
-      if operations[row] ~= "delete" and operations[row] ~= "truncate" then new_tables[name] = true end
+    local operation <const> = operations[row]
+    if operation == "delete" then
+      with_deletes[name or ""] = true
+    elseif operation ~= "truncate" and not replica.written_tables[name or ""] then
+      new[name or ""] = true
     end
   end
-  return new_tables
+  return with_deletes, new
+end
+
+local function deletes_first_write(deleter, writer)
+  for name in pairs(writer.first_writes) do
+    if deleter.deletes_from[name] then return true end
+  end
+  return false
 end
 
 local function is_granted(request)
   for _, earlier in ipairs(request.queue) do
     if earlier == request then break end
-    if earlier.makes_deletes and request.is_first or earlier.is_first and request.makes_deletes then return false end
+    if deletes_first_write(earlier, request) or deletes_first_write(request, earlier) then return false end
   end
   return true
 end
@@ -48,8 +64,9 @@ end
 
 --- Records that the batch has been written, without the records that the destination has dropped from it.
 function Request:mark_written()
-  if not self.is_first then return end
-  for name in pairs(find_new_tables(self.replica, self.batch)) do self.replica.written_tables[name] = true end
+  if not next(self.first_writes) then return end
+  local _ <const>, new <const> = classify_tables(self.replica, self.batch)
+  for name in pairs(new) do self.replica.written_tables[name] = true end
 end
 
 function Request:__close()
@@ -75,14 +92,17 @@ end
 ---@return myco.workflow.write_lock_request?
 function M.request(edge, batch, range)
   local replica <const>, step <const> = edge.replica, edge.step
-  if not (replica and replica.is_shared and step.side.positions and has_transformed_path(edge)) then return nil end
+  if not (replica and replica.is_shared and step.side.options.tables and has_transformed_path(edge)) then return nil end
   queues_by_step[step] = queues_by_step[step] or {}
   local request <const> = setmetatable({
-    queue = queues_by_step[step], replica = replica, batch = batch, makes_deletes = false,
-    is_first = next(find_new_tables(replica, batch)) ~= nil,
+    queue = queues_by_step[step], replica = replica, batch = batch, deletes_from = {}, first_writes = {},
   }, Request)
+  local with_deletes <const>, new <const> = classify_tables(replica, batch)
+  for name in pairs(new) do request.first_writes[lock_name(step.options, name)] = true end
   for _, finding in ipairs(replica:findings(range)) do
-    request.makes_deletes = request.makes_deletes or finding.makes_deletes == true
+    for name in pairs(finding.makes_deletes and with_deletes or {}) do
+      request.deletes_from[lock_name(step.options, name)] = true
+    end
   end
   table.insert(request.queue, request)
   return request

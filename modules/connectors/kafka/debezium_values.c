@@ -233,10 +233,10 @@ static bool convert_numeric_time(
     if (!debezium_read_integer(batch, *value, &number)) return false;
     if (encoding->kind == TIME || encoding->kind == INTERVAL)
         return format_duration_into_cell(batch, encoding, number, value);
-    /* PostgreSQL's JDBC driver uses these two numbers for infinite timestamps. */
-    if (number == INT64_C(9223372036825200000))
+    /* For infinite timestamps, older versions of Debezium use the JDBC driver's numbers. */
+    if (number == INT64_MAX || number == INT64_C(9223372036825200000))
         return set_typed_text(batch, value, REC_STRING, myco_str("infinity"));
-    if (number == INT64_C(-9223372036832400000))
+    if (number == INT64_MIN || number == INT64_C(-9223372036832400000))
         return set_typed_text(batch, value, REC_STRING, myco_str("-infinity"));
     if (encoding->kind == DAYS && llabs(number) > INT32_MAX) return false;
     if (encoding->kind == DAYS) number *= 86400;

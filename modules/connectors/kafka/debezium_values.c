@@ -226,18 +226,30 @@ static bool format_duration_into_cell(struct rec_batch *batch, const struct time
     return set_value_and_free(batch, value, is_time ? REC_TIME : REC_STRING, &text);
 }
 
+/* Returns NULL for a finite timestamp. Debezium 3.7 writes the limits of a 64-bit integer for the
+ * infinite ones, and older versions write the numbers of PostgreSQL's JDBC driver. */
+static const char *infinite_timestamp_text(const struct rec_batch *batch, struct rec_cell value)
+{
+    if (value.type != REC_INTEGER && value.type != REC_STRING) return NULL;
+    struct myco_slice digits = rec_cell_text(batch, value);
+    if (ka_text_equals(digits, "9223372036854775807") ||
+        ka_text_equals(digits, "9223372036825200000"))
+        return "infinity";
+    if (ka_text_equals(digits, "-9223372036854775808") ||
+        ka_text_equals(digits, "-9223372036832400000"))
+        return "-infinity";
+    return NULL;
+}
+
 static bool convert_numeric_time(
     struct rec_batch *batch, const struct time_encoding *encoding, struct rec_cell *value)
 {
     int64_t number, per_second = power_of_ten(encoding->fraction_digits);
+    bool is_duration = encoding->kind == TIME || encoding->kind == INTERVAL;
+    const char *infinity = is_duration ? NULL : infinite_timestamp_text(batch, *value);
+    if (infinity) return set_typed_text(batch, value, REC_STRING, myco_str(infinity));
     if (!debezium_read_integer(batch, *value, &number)) return false;
-    if (encoding->kind == TIME || encoding->kind == INTERVAL)
-        return format_duration_into_cell(batch, encoding, number, value);
-    /* For infinite timestamps, older versions of Debezium use the JDBC driver's numbers. */
-    if (number == INT64_MAX || number == INT64_C(9223372036825200000))
-        return set_typed_text(batch, value, REC_STRING, myco_str("infinity"));
-    if (number == INT64_MIN || number == INT64_C(-9223372036832400000))
-        return set_typed_text(batch, value, REC_STRING, myco_str("-infinity"));
+    if (is_duration) return format_duration_into_cell(batch, encoding, number, value);
     if (encoding->kind == DAYS && llabs(number) > INT32_MAX) return false;
     if (encoding->kind == DAYS) number *= 86400;
     int64_t subsecond = (number % per_second + per_second) % per_second;

@@ -24,7 +24,7 @@ describe("the writes of several branches to one database", function()
       local lock <close> = assert(replica_write_lock.request(edge, batch, {}))
       lock:wait()
       events[#events + 1] = "+" .. edge.name
-      task.sleep "20ms"
+      for _ = 1, 5 do task.yield() end -- Let every other write start, unless it must wait.
       events[#events + 1] = "-" .. edge.name
       lock:mark_written()
     end)

@@ -60,7 +60,7 @@ static void test_longest_wait(void)
     scenario_stop();
 }
 
-/* Would catch a read that is sent again with a start that the primary resolves anew. */
+/* Would catch a retried read that starts at the stream's new end, and so skips messages. */
 static void test_read_from_end(void)
 {
     struct answer read = {0};

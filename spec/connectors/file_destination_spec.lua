@@ -47,6 +47,20 @@ describe("the file destination", function()
     return found
   end
 
+  it("fails permanently after a failed sync, because the kernel reports lost writes only once", function()
+    local output <const>, sync <const> = open(), file.sync
+    finally(function() file.sync = sync end)
+    assert(output:write { { id = 1 } })
+    file.sync = function() return nil, "sync: i/o error", "EIO" end
+    for _ = 1, 2 do
+      local place <const>, message <const>, code <const> = output.side.flush(output.handle)
+      file.sync = sync
+      assert.same({ nil, "EINVAL" }, { place, code })
+      assert.matches("out.jsonl: sync: i/o error.*restart the workflow", message)
+    end
+    output:close()
+  end)
+
   it("writes one record per line", function()
     local output <const> = open()
     assert(output:write('{"id": 1, "price": 1.10}\n'))

@@ -27,6 +27,7 @@ local BULK_WRITER_BLOCK_BYTES <const> = 4096 -- The bulk writer may hold back a 
 ---@field change "moved"|"deleted"|"truncated"|nil What another program did to the file.
 ---@field private batch_start integer The offset at which the latest batch starts.
 ---@field private descriptor integer
+---@field private sync_error string?
 ---@field private bulk myco.record.bulk? The writer that bypasses the page cache. It is used while batches are large.
 ---@field private was_large boolean?
 ---@field private threaded_writes integer How many more writes use the thread pool.
@@ -198,8 +199,12 @@ end
 function Output:sync()
   local ok, message, code = flush_bulk_writer(self)
   if not ok then return format_write_error(self, message, code) end
-  ok, message, code = file.sync(self.descriptor)
-  if not ok then return nil, message, code end
+  -- The kernel reports lost writes only once, so a later sync would succeed without them.
+  self.sync_error = self.sync_error or select(2, file.sync(self.descriptor))
+  if self.sync_error then -- With the whole path in the message, templated_destination.lua would only fail records.
+    return nil, ("%s: %s. Check the disk, and restart the workflow, which then writes the latest records again")
+      :format(self.path:match "[^/]*$", self.sync_error), "EINVAL"
+  end
   local window_size = math.min(self.size, identity.WINDOW_BYTES)
   local head_bytes = window_size == 0 and "" or file.read(self.descriptor, window_size, 0)
   local tail_bytes = window_size == 0 and "" or file.read(self.descriptor, window_size, self.size - window_size)

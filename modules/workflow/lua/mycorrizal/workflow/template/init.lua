@@ -86,8 +86,8 @@ end
 
 -- Makes the written records durable. The return value is stored atomically with the workflow's positions.
 function destination.flush(self)
-  local ok, message, code = file.sync(self.file)
-  if not ok then return nil, message, code end
+  local ok, message = file.sync(self.file)
+  if not ok then return nil, message, "EINVAL" end -- A retry would succeed although the records are lost.
   return { size = self.size }
 end
 

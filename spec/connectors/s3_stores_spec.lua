@@ -96,6 +96,20 @@ describe("an object in an S3-compatible store", function()
     assert.equal(LARGE, (read { text = lines(LARGE), quirk = "transcoded", gzip = true }))
   end)
 
+  it("becomes a failed record if it is new, but older than the objects that the source has forgotten", function()
+    mock.set { objects = { ["a.jsonl"] = { text = lines(1) } } }
+    local position <const> = { turn = 7, offset = 9, lines = 1, since = 1 << 41, seen = {}, day_counts = {} }
+    local handle <const> = assert(source.open(
+      { url = "s3://b?endpoint=" .. mock.url, access_key = "key", secret_key = "secret", every = 1, late = 1 },
+      { engine = record.engine(), once = true, base = ".", positions = { objects = position }, stops = {} }))
+    finally(function() source.close(handle) end)
+    local batch <const>, _, to <const> = source.read(handle)
+    assert.matches("1 of 2026-01-01", batch:failures()[1].reason, 1, true)
+    -- A destination that is ahead would skip a batch if the report had a place of its own in the order.
+    assert.same({ 7, 9, 1 }, { to.turn, to.offset, to.repeats })
+    assert.is_nil((source.read(handle)))
+  end)
+
   it("is finished early by the s3 destination, "
     .. "so that its multipart upload stays within S3's limit on parts", function()
     local engine <const>, limit <const> = record.engine(), upload.OBJECT_BYTES_MAX

@@ -43,9 +43,9 @@ local function read(found, turn)
     for object in function() return found:pop_object() end do
       found:mark_read(object)
       turn = object.turn or (turn or 0) + 1
-      local since, seen, forgotten = found:prune_and_snapshot()
+      local since, seen, day_counts = found:prune_and_snapshot()
       keys[#keys + 1] = object.key
-      position = { turn = turn, offset = 10, since = since, seen = seen, forgotten = forgotten }
+      position = { turn = turn, offset = 10, since = since, seen = seen, day_counts = day_counts }
     end
   until not found:has_more()
   return table.concat(keys, " "), position
@@ -66,7 +66,7 @@ describe("the objects that the S3 source lists", function()
     assert.equal("b", read(open(bucket, position)))
   end)
 
-  it("are still read if they appear after newer objects, within the delay that the `late` option allows", function()
+  it("are still read if they appear after newer objects, unless an object of their age was forgotten", function()
     local bucket = new_bucket()
     bucket.put("a", 10 * DAY)
     bucket.put("b", 12 * DAY)
@@ -74,25 +74,37 @@ describe("the objects that the S3 source lists", function()
     local _, position = read(found)
     bucket.put("c", 11 * DAY + HOUR)
     bucket.put("d", 11 * DAY - HOUR)
-    assert.equal("c", read(found))
-    assert.equal("c", read(open(bucket, position)))
+    assert.equal("d c", read(found))
+    assert.equal("d c", read(open(bucket, position)))
   end)
 
-  it("cause a warning if they appear with a date that precedes the period `late`", function()
+  it("are still read after the bucket has listed an object with a future date", function()
+    local bucket <const>, now_ms <const> = new_bucket(), os.time() * 1000
+    bucket.put("a.gz", now_ms)
+    bucket.put("future", now_ms + 400 * DAY)
+    local found <const> = open(bucket, nil, { match = "*.gz" })
+    assert.equal("a.gz", read(found))
+    bucket.put("b.gz", now_ms)
+    assert.equal("b.gz", read(found))
+  end)
+
+  it("are reported once if they are too old to be read, even while other old objects expire", function()
     local bucket <const> = new_bucket()
     for i = 1, 1500 do bucket.put(("%04d"):format(i), i * HOUR) end
     local _, position <const> = read(open(bucket))
     local found <const> = open(bucket, position)
-    assert.equal("", read(found))
-    assert.same({}, bucket.log)
-    bucket.put("old", HOUR)
-    for _ = 1, 2 do assert.equal("", read(found)) end
-    assert.matches("^skipping 1 new objects[^|]*$", table.concat(bucket.log, "|"))
-    read(open(bucket, position))
-    assert.matches("^skipping 1 new objects", bucket.log[1])
-    position.forgotten = nil -- Earlier releases did not store it.
-    read(open(bucket, position))
-    assert.same({}, bucket.log)
+    local function missed(reader)
+      assert.equal("", read(reader))
+      return reader:take_missed()
+    end
+    assert.is_nil(missed(found))
+    bucket.objects["0001"], bucket.objects["0002"] = nil, nil
+    bucket.put("old", 3 * DAY)
+    assert.matches("^new objects .*: 1 of 1970%-01%-04%.", missed(found))
+    assert.is_nil(missed(found))
+    assert.matches("1 of 1970%-01%-04", missed(open(bucket, position)))
+    position.day_counts = nil -- Earlier releases did not store it.
+    assert.is_nil(missed(open(bucket, position)))
   end)
 
   it("are remembered in the source's checkpoint only while they are recent, so that it stays small", function()

@@ -2,11 +2,13 @@
 -- key. An object that appears only after newer ones were read is still read, when it is found.
 
 local glob <const> = require "mycorrizal.glob"
+local loop <const> = require "mycorrizal.io.loop"
 local processed_objects <const> = require "connectors.s3.processed_objects"
 
 local M <const> = {}
 
 local QUEUE_MAX <const> = 20000 -- the number of objects that are queued from one listing; the rest are listed again
+local DAY_MS <const> = 86400000
 local ARCHIVE_CLASSES <const> = { GLACIER = true, DEEP_ARCHIVE = true }
 
 ---@class connectors.s3.finder
@@ -23,7 +25,8 @@ local ARCHIVE_CLASSES <const> = { GLACIER = true, DEEP_ARCHIVE = true }
 ---@field private is_truncated boolean? the listing had more objects than the queue holds
 ---@field private replay_order table<string, integer>? the sequence number of each object that a destination already has
 ---@field private replay_since integer? that destination also has all objects that are older than this time
----@field private forgotten integer? how many objects before `since` may be missing from `seen`, although they were read
+---@field private day_counts table<string, integer>? how many objects of each date the last listing had
+---@field private missed string[] the numbers and dates of the new objects that were too old to be read
 ---@field private has_archived boolean?
 ---@field private log fun(level: string, message: string)
 local ObjectFinder <const> = {}
@@ -40,7 +43,7 @@ function M.new(client, prefix, options, position, log)
     client = client, prefix = prefix, late_ms = options.late * 1000 // 1, log = log, queue = {}, cursor = 0, bytes = 0,
     matches_key = options.match and glob.path_matcher(options.match) or function() return true end,
     since = position and position.since or 0, newest_ms = 0, seen = processed_objects.new(position and position.seen),
-    forgotten = position and position.forgotten,
+    day_counts = position and position.day_counts, missed = {},
   }, ObjectFinder)
 end
 
@@ -87,27 +90,31 @@ local function should_read_object(self, object)
   return false
 end
 
--- Returns true if the object is unknown, but too old to be read.
-local function add_if_unread(self, candidates, object)
+local function add_if_unread(self, candidates, days, object)
   self.newest_ms = math.max(self.newest_ms, object.modified)
   local is_old <const> = object.modified < self.since
-  if is_old and ARCHIVE_CLASSES[object.class] or not should_read_object(self, object) then return false end
-  local hash = processed_objects.hash(object)
-  if self.seen:has(hash) then return false end
-  if is_old then return true end
+  if is_old and ARCHIVE_CLASSES[object.class] or not should_read_object(self, object) then return end
+  local hash <const>, day_number <const> = processed_objects.hash(object), object.modified // DAY_MS
+  local day <const> = days[day_number] or { seen = 0, old = 0, unread = 0 }
+  local kind <const> = self.seen:has(hash) and "seen" or is_old and "old" or "unread"
+  days[day_number], day[kind] = day, day[kind] + 1
+  if kind ~= "unread" then return end
   object.order = sort_key(self, object, hash)
   candidates[#candidates + 1] = object
   if #candidates >= 2 * QUEUE_MAX then sort_and_truncate(self, candidates) end
-  return false
 end
 
 -- Objects can arrive with an old date, as in a replicated bucket. Only their number tells them from those already read.
-local function check_old_objects(self, count)
-  if count > (self.forgotten or count) then
-    self.log("warn", ("skipping %d new objects whose dates precede the period `late`. Upload them again, so that "
-      .. "they get a new date, and raise `late`"):format(count - self.forgotten))
+-- Each day has its own count, so that objects which expire do not hide new ones.
+local function check_old_objects(self, days)
+  local day_counts <const> = {}
+  for day_number, day in pairs(days) do
+    local date <const> = os.date("!%Y-%m-%d", day_number * DAY_MS // 1000)
+    local new_count <const> = self.day_counts and math.min(day.old, day.old + day.seen - (self.day_counts[date] or 0))
+    if new_count and new_count > 0 then table.insert(self.missed, ("%d of %s"):format(new_count, date)) end
+    day_counts[date] = day.old + day.seen + day.unread
   end
-  self.forgotten = count
+  self.day_counts = day_counts
 end
 
 --- Lists the bucket, and fills the queue with the unread objects.
@@ -115,17 +122,15 @@ end
 ---@return string? message
 ---@return string? code
 function ObjectFinder:refill_queue()
-  local candidates, page_token, old_count = {}, nil, 0
+  local candidates, days, page_token = {}, {}, nil
   self.is_truncated = false
   repeat
     local objects, next_page_token, code = self.client:list_objects(self.prefix, page_token)
     if not objects then return nil, next_page_token, code end
-    for _, object in ipairs(objects) do
-      if add_if_unread(self, candidates, object) then old_count = old_count + 1 end
-    end
+    for _, object in ipairs(objects) do add_if_unread(self, candidates, days, object) end
     page_token = next_page_token
   until not page_token
-  check_old_objects(self, old_count)
+  check_old_objects(self, days)
   sort_and_truncate(self, candidates)
   self.queue, self.cursor, self.bytes = candidates, 0, 0
   for i, object in ipairs(candidates) do
@@ -134,6 +139,17 @@ function ObjectFinder:refill_queue()
   -- Objects delivered before the restart are replayed first. Once none is queued, return to the normal order.
   if not candidates[1] or not candidates[1].turn and candidates[1].order > 0 then self.replay_order = nil end
   return true
+end
+
+--- Returns, only once, a description of the new objects that were too old to be read.
+---@return string?
+function ObjectFinder:take_missed()
+  if not self.missed[1] then return nil end
+  table.sort(self.missed)
+  local dates <const> = table.concat(self.missed, ", ")
+  self.missed = {}
+  return ("new objects were skipped, because their dates precede the period `late`: %s. Upload them again, so that "
+    .. "they get a new date, and raise `late`"):format(dates)
 end
 
 --- Marks all existing objects as read.
@@ -182,16 +198,14 @@ end
 ---@param object connectors.s3.object?
 ---@return integer since
 ---@return table seen
----@return integer? forgotten
+---@return table<string, integer>? day_counts
 function ObjectFinder:prune_and_snapshot(object)
   local first_object, last_object = object or self.queue[self.cursor + 1], self.queue[#self.queue]
-  local since_ms = self.newest_ms - self.late_ms
+  local since_ms = math.min(self.newest_ms, loop.wall_ms()) - self.late_ms
   if first_object then since_ms = math.min(since_ms, first_object.modified) end
   if self.is_truncated and last_object then since_ms = math.min(since_ms, last_object.modified) end
-  if not self.replay_order then self.since = math.max(self.since, since_ms) end
-  local dropped_count <const> = self.seen:drop_older_than(self.since)
-  self.forgotten = self.forgotten and self.forgotten + dropped_count
-  return self.since, self.seen:snapshot(), self.forgotten
+  if not self.replay_order then self.since = math.max(self.since, self.seen:drop_older_than(since_ms)) end
+  return self.since, self.seen:snapshot(), self.day_counts
 end
 
 return M

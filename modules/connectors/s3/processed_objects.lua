@@ -64,16 +64,16 @@ function ProcessedObjects:add(hash, modified)
 end
 
 --- Drops the leading chunks whose objects are all older than `since`.
----@param since integer
----@return integer count The number of objects in those chunks.
+---@param since number
+---@return integer time_ms No dropped object was modified at or after this time.
 function ProcessedObjects:drop_older_than(since)
-  local count = 0
+  local time_ms = 0
   while self.chunks[1] and self.chunks[1][1] < since do
-    for hash in M.each_hash { self.chunks[1] } do self.set[hash], count = nil, count + 1 end
-    table.remove(self.chunks, 1)
+    for hash in M.each_hash { self.chunks[1] } do self.set[hash] = nil end
+    time_ms = math.max(time_ms, table.remove(self.chunks, 1)[1] + 1)
     self.cached_snapshot = nil
   end
-  return count
+  return time_ms
 end
 
 --- Returns an immutable list of the chunks of object hashes, to be stored in a position.

@@ -38,6 +38,7 @@ local WORKBOOK_FORMAT <const> = { format = "jsonl", encoding = "utf-8" } -- The 
 ---@field private schemas table? Represents the column types of the last batch, if that came from a Parquet file.
 ---@field private offset integer The offset in that object up to which records have been delivered.
 ---@field private lines integer The number of lines before that offset.
+---@field private repeats integer? Counts the batches from failed_batch(), as several can start at one offset.
 ---@field private pending string? Bytes that have been read, but not yet added to the batch.
 ---@field private listed_ms number When the bucket was last listed.
 ---@field private last_key string? The key of the object that was read last.
@@ -81,6 +82,7 @@ function M.open(options, context)
   }
   self.prefetcher = ranged_reads.new(client, function(object) return self.finder:object_after(object) end)
   if stop and (not position or M.before(position, stop)) then self.finder:queue_redeliveries(stop) end
+  if position then self.offset, self.lines, self.repeats = position.offset, position.lines, position.repeats end
   if position and position.key then start_object(self, position, position) end
   self.is_skipping = context.start == "now" and not position
   return self
@@ -94,7 +96,8 @@ end
 
 -- Returns a batch with one failed record, for input that could not be parsed into a record.
 local function failed_batch(self, reason)
-  local batch = self.context.engine:rows { { key = self.object.key, offset = self.offset } }
+  local batch = self.context.engine:rows { self.object and { key = self.object.key, offset = self.offset } or {} }
+  self.repeats = (self.repeats or 0) + 1
   batch:fail(1, reason)
   return batch
 end
@@ -247,18 +250,21 @@ local function list_bucket_when_due(self)
 end
 
 local function current_position(self)
-  local since_ms, seen, forgotten = self.finder:prune_and_snapshot(self.object)
+  local since_ms, seen, day_counts = self.finder:prune_and_snapshot(self.object)
   local result = {
     turn = self.turn, offset = self.offset, lines = self.lines, found = self.found, since = since_ms, seen = seen,
-    forgotten = forgotten,
+    day_counts = day_counts, repeats = self.repeats,
   }
   for _, name in ipairs { "key", "etag", "size", "modified" } do result[name] = self.object and self.object[name] end
   return result
 end
 
--- Starts the next object, unless one is being read. Returns false at the end of a --once run.
+-- Starts the next object, unless one is being read. Returns false at the end of a --once run. Returns true and a reason
+-- if missed objects must be reported first.
 local function ensure_current_object(self)
   while not self.object do
+    local missed <const> = self.finder:take_missed()
+    if missed then return true, missed end
     local object = self.finder:pop_object()
     if object then
       start_object(self, object)
@@ -286,6 +292,7 @@ function M.read(self)
   while true do
     local has_object, message, code = ensure_current_object(self)
     if not has_object then return nil, message, code end
+    if message then return failed_batch(self, message), PARTITION_NAME, current_position(self) end
     local batch
     batch, message, code = read_object(self)
     if batch then return batch, PARTITION_NAME, current_position(self) end

@@ -124,17 +124,27 @@ static void retry_with_backoff(struct libs3_task *task)
         &task->attempt_timer, 1 + myco_random_below(task->store->base.env, backoff_ms), 0);
 }
 
-/* Schedules the PUT after a HEAD, or a listing's next page. Returns false if nothing follows. */
+/* Schedules the next request of a task that needs several. Returns false if nothing follows. */
 static bool start_next_request(struct libs3_task *task, S3Status status)
 {
     bool is_absent = status_of(status) == MYCO_ENOTFOUND;
     if (task->operation == HEAD_THEN_PUT && is_absent)
         task->operation = PUT;
+    else if (task->operation == GET && status == S3StatusHttpErrorNotFound)
+        task->operation = LIST; /* A 404 without an error code may come from a proxy. */
     else if (task->operation != LIST || status != S3StatusOK || !task->is_truncated)
         return false;
     task->attempt_number = 0;
     myco_timer_start(&task->attempt_timer, 0, 0);
     return true;
+}
+
+static bool is_key_listed(const struct libs3_task *task)
+{
+    size_t prefix_size = task->store->prefix[0] ? strlen(task->store->prefix) + 1 : 0;
+    for (size_t i = 0; i < task->list_count; i++)
+        if (strcmp(task->list[i].key, task->key + prefix_size) == 0) return true;
+    return false;
 }
 
 static void on_complete(S3Status status, const S3ErrorDetails *details, void *data)
@@ -149,6 +159,8 @@ static void on_complete(S3Status status, const S3ErrorDetails *details, void *da
     }
     int result = task->too_big ? MYCO_ETOOBIG : status_of(status);
     if (task->operation == HEAD_THEN_PUT && result == 0) result = MYCO_EEXISTS;
+    if (task->operation == LIST && task->get_cb != NULL)
+        result = result == 0 && !is_key_listed(task) ? MYCO_ENOTFOUND : MYCO_EUNAVAILABLE;
     if (task->operation == DEL && result == MYCO_ENOTFOUND) result = 0;
     if (task->operation == GET && status == S3StatusErrorInvalidRange)
         result = 0; /* A range past the end of the object reads as empty. */

@@ -14,6 +14,7 @@
 #include "base/err.h"
 #include "base/http_proxy_and_retry.h"
 #include "base/mem.h"
+#include "platform/text.h"
 #include "s3/private.h"
 
 #define DEFAULT_REQUEST_ATTEMPTS 6
@@ -189,7 +190,7 @@ static int status_of(const struct myco_http_response *response, const struct myc
     if (strcmp(error->code, "NoSuchBucket") == 0) return MYCO_EINVAL;
     if (is_quota_error(response, error)) return MYCO_ENOSPC;
     switch (response->status) {
-    case 404: return MYCO_ENOTFOUND;
+    case 404: return error->code[0] ? MYCO_ENOTFOUND : MYCO_EUNAVAILABLE; /* maybe from a proxy */
     case 412: return MYCO_EEXISTS;
     case 401:
     case 403: return MYCO_EDENIED;
@@ -294,6 +295,16 @@ static void on_error_response(struct s3_call *call, const struct myco_http_respo
         detail, response);
 }
 
+bool myco__s3_is_web_page(const struct myco_http_response *response)
+{
+    char start[64] = "";
+    struct myco_slice body = myco_buf_unchecked_slice(response->body);
+    size_t size = body.size < sizeof(start) ? body.size : sizeof(start) - 1;
+    if (size > 0) memcpy(start, body.data, size);
+    const char *tag = start + strspn(start, " \t\r\n");
+    return myco_strncasecmp(tag, "<html", 5) == 0 || myco_strncasecmp(tag, "<!doctype", 9) == 0;
+}
+
 static void on_response(const struct myco_http_response *response, void *data)
 {
     struct s3_call *call = data;
@@ -311,7 +322,12 @@ static void on_response(const struct myco_http_response *response, void *data)
     /* Completing a multipart upload can fail after its status 200 was sent. */
     if (!is_success || strcmp(call->method, "POST") == 0)
         myco_s3_read_error(myco_buf_as_slice(response->body), &error);
-    if (is_success && error.code[0] == '\0')
+    /* S3 confirms a PUT with an ETag and no body. A proxy may serve its own page instead. */
+    bool is_unconfirmed = is_success && strcmp(call->method, "PUT") == 0 && response->body->size &&
+                          (!response->header(response, "ETag") || myco__s3_is_web_page(response));
+    if (is_unconfirmed)
+        fail_call(call, MYCO_EUNAVAILABLE, S3_FOREIGN_RESPONSE, response);
+    else if (is_success && error.code[0] == '\0')
         finish_call(call, 0, "", response);
     else
         on_error_response(call, response, &error);

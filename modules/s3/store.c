@@ -26,7 +26,7 @@ struct s3_task {
     int reject_status;
     bool is_put, is_whole_object, is_retry;
     uint64_t offset, size; /* the range of a get */
-    char *key;             /* a get's key, for a retry; or a listing's prefix */
+    char *key;             /* the key of a get or a delete, or a listing's prefix */
     struct myco_s3_listing listing;
     uint32_t page_count;
     myco_object_cb cb;
@@ -36,6 +36,7 @@ struct s3_task {
 };
 
 static void send_get(struct s3_task *task);
+static void list_page(struct s3_task *task);
 
 static void update_store_metrics(struct s3_task *task, int status)
 {
@@ -110,11 +111,21 @@ static void on_done(
     finish_task(task, status, message, NULL);
 }
 
+/* A proxy or the store may have sent a 404 without an error code, so a listing must decide. */
+static bool is_bare_404(int status, const struct myco_http_response *http)
+{
+    return status == MYCO_EUNAVAILABLE && http != NULL && http->status == 404;
+}
+
 static void on_deleted(
     int status, const char *message, const struct myco_http_response *http, void *data)
 {
-    on_done(
-        status == MYCO_ENOTFOUND ? 0 : status, status == MYCO_ENOTFOUND ? "" : message, http, data);
+    if (is_bare_404(status, http))
+        list_page(data);
+    else if (status == MYCO_ENOTFOUND)
+        on_done(0, "", http, data);
+    else
+        on_done(status, message, http, data);
 }
 
 static void on_uploaded(int status, const char *message, void *data)
@@ -167,6 +178,7 @@ static void s3_del(struct myco_object_store *base, const char *key, myco_object_
     struct s3_task *task = new_task(base, key, data);
     task->cb = cb;
     if (task->reject_status) return;
+    task->key = myco_strdup(key);
     struct s3_request request = {.method = "DELETE", .key = key};
     task->call = myco__s3_send(task->store, &request, on_deleted, task);
 }
@@ -258,8 +270,13 @@ static void on_downloaded(
     task->call = NULL;
     if (status != 0 && http != NULL && http->status == 416) { /* The range starts past the end. */
         finish_task(task, 0, "", NULL);
+    } else if (is_bare_404(status, http)) {
+        list_page(task);
     } else if (status != 0) {
         finish_task(task, status, message, NULL);
+    } else if (http->status == 200 && myco__s3_is_web_page(http) &&
+               http->header(http, "x-amz-meta-myco-sha256") == NULL) {
+        finish_task(task, MYCO_EUNAVAILABLE, S3_FOREIGN_RESPONSE, NULL);
     } else if (task->is_whole_object && !has_valid_checksum(http)) {
         MYCO_WARN(task->store->base.env->log, "store",
             "an object downloaded from S3 has a wrong checksum", "key=%s again=%s", task->key,
@@ -305,8 +322,6 @@ static void s3_get(struct myco_object_store *base, const char *key, uint64_t off
     send_get(task);
 }
 
-static void list_page(struct s3_task *task);
-
 /* Removes the store's prefix from the listed keys. Returns false if a key lacks it. */
 static bool strip_prefix(struct s3_task *task)
 {
@@ -321,6 +336,20 @@ static bool strip_prefix(struct s3_task *task)
         task->listing.infos[i].key = stripped;
     }
     return true;
+}
+
+/* Ends a get or a delete that got a bare 404. */
+static void finish_bare_404(struct s3_task *task, int list_status, const char *message)
+{
+    bool is_listed = task->listing.count > 0 && strcmp(task->listing.infos[0].key, task->key) == 0;
+    if (list_status != 0)
+        finish_task(task, MYCO_EUNAVAILABLE, message, NULL);
+    else if (is_listed)
+        finish_task(task, MYCO_EUNAVAILABLE, S3_FOREIGN_RESPONSE, NULL);
+    else if (task->get_cb != NULL)
+        finish_task(task, MYCO_ENOTFOUND, "the object does not exist", NULL);
+    else
+        finish_task(task, 0, "", NULL);
 }
 
 static void on_listed(
@@ -344,7 +373,10 @@ static void on_listed(
     }
     if (status == 0 && !strip_prefix(task)) status = MYCO_EPROTO;
     if (status == 0) myco_object_sort(task->listing.infos, task->listing.count);
-    finish_task(task, status, status == 0 ? "" : message, NULL);
+    if (task->list_cb == NULL)
+        finish_bare_404(task, status, message);
+    else
+        finish_task(task, status, status == 0 ? "" : message, NULL);
 }
 
 static void list_page(struct s3_task *task)

@@ -177,6 +177,7 @@ static void with(const struct script *script, unsigned script_count,
 #define ERROR(code) "<Error><Code>" code "</Code><Message>m</Message></Error>"
 #define COMPLETED                                                                                  \
     "<CompleteMultipartUploadResult><ETag>\"1-3\"</ETag></CompleteMultipartUploadResult>"
+#define LISTING(key)       "<ListBucketResult><Contents><Key>" key "</Key></Contents></ListBucketResult>"
 #define LARGE_HASH         "c4d13806acc56806fcb1a84ebb1737df394a4d6a07b28789c7b932f2073013b1"
 #define WITH(script, test) with(script, sizeof(script) / sizeof(script[0]), test)
 
@@ -225,6 +226,27 @@ static void no_retry(struct conformance *run, struct fake *fake)
     is_int(conformance_put(run, &answer, "k", myco_str("v"), 0), MYCO_ENOSPC,
         "MinIO's quota error becomes ENOSPC");
     is_int(fake->said, 6, "permanent errors are not retried");
+    conformance_reset(&answer);
+}
+
+/* The responses come from a proxy, or from a store whose 404 has no error code. */
+static void behind_proxy(struct conformance *run, struct fake *fake)
+{
+    struct conformance_answer answer = {0};
+    is_int(conformance_get(run, &answer, "k", 0, 0), MYCO_EUNAVAILABLE,
+        "a bare 404 proves nothing if the listing also gets one");
+    is_int(conformance_get(run, &answer, "k", 0, 0), MYCO_EUNAVAILABLE,
+        "a bare 404 proves nothing if the object is listed");
+    is_int(conformance_get(run, &answer, "k", 0, 0), MYCO_ENOTFOUND,
+        "an object is missing if the listing confirms a bare 404");
+    is_int(conformance_get(run, &answer, "k", 0, 0), MYCO_ENOTFOUND, "NoSuchKey needs no listing");
+    is_int(conformance_get(run, &answer, "k", 0, 0), MYCO_EUNAVAILABLE,
+        "a web page with status 200 is not the object");
+    is_int(conformance_put(run, &answer, "k", myco_str("v"), 0), MYCO_EUNAVAILABLE,
+        "a web page with status 200 does not confirm a put");
+    is_int(conformance_put(run, &answer, "k", myco_str("v"), 0), MYCO_EUNAVAILABLE,
+        "a text without an ETag does not confirm a put");
+    is_int(fake->said, fake->script_count, "only a bare 404 causes a listing");
     conformance_reset(&answer);
 }
 
@@ -573,6 +595,11 @@ int main(void)
         {200, .body = "<ListBucketResult><Contents><Key>p/a1</Key></Contents></ListBucketResult>"},
         {200, .body = "<html>"}};
     static const struct script whole_script[] = {{200, .body = "hello"}};
+    static const struct script proxy_script[] = {{404}, {404, .body = "404 page not found"}, {404},
+        {200, .body = LISTING("p/k")}, {404}, {200, .body = LISTING("p/k2")},
+        {404, .body = ERROR("NoSuchKey")}, {200, .body = "\n<!DOCTYPE HTML>"},
+        {200, .body = "<html>", .etag = "\"1\""}, {200, .body = "OK"}};
+    WITH(proxy_script, behind_proxy);
     WITH(whole_script, range_ignored);
     WITH(busy_script, busy);
     WITH(busy_script, no_store);
@@ -593,6 +620,6 @@ int main(void)
     WITH(never_script, never_completes);
     WITH(gone_script, never_completes);
     WITH(pages_script, pages);
-    WITH(pages_script, closed);
+    WITH(whole_script, closed);
     return plan_done();
 }

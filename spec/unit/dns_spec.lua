@@ -41,6 +41,11 @@ describe("a DNS response", function()
     assert.equal(0, #dns.pick(answer, "A")) -- The A record belongs to another name.
   end)
 
+  it("can have as many records as fit in a TCP message", function()
+    local srv <const> = record(POINTER, 33, string.pack(">I2I2I2", 1, 1, 7946) .. POINTER)
+    assert.equal(3000, #assert(dns.decode(header(0x8180, 3000) .. QUESTION .. srv:rep(3000))).records)
+  end)
+
   it("is resolved through CNAME records, and yields nothing for a CNAME loop", function()
     local answer = assert(dns.decode(header(0x8180, 3) .. QUESTION .. record(POINTER, 5, "\1b\0")
       .. record("\1b\0", 1, "\10\0\0\2") .. record("\1c\0", 1, "\10\0\0\3")))

@@ -12,7 +12,6 @@ M.CODES = { [0] = "no error", "malformed query", "DNS server failure", "name not
   "refused" }
 
 local NAME_MAX <const> = 254
-local RECORDS_MAX <const> = 512
 local TYPE_NAMES <const> = {}
 for name, number in pairs(M.TYPES) do TYPE_NAMES[number] = name end
 
@@ -140,8 +139,8 @@ end
 ---@return myco.dns.answer?
 function M.decode(bytes)
   if #bytes < 12 then return nil end
-  local id, flags, questions, answers, authority, additional = string.unpack(">I2I2I2I2I2I2", bytes)
-  if flags & 0x8000 == 0 or questions ~= 1 or answers + authority + additional > RECORDS_MAX then return nil end
+  local id, flags, questions, answers = string.unpack(">I2I2I2I2", bytes)
+  if flags & 0x8000 == 0 or questions ~= 1 then return nil end
   local name, at = read_name(bytes, 13)
   if not name or at + 3 > #bytes then return nil end
   local answer = {

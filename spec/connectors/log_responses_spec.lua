@@ -300,6 +300,12 @@ describe("the log destination", function()
     assert.matches("260: ingestion blocked", (select(2, open "loki"(records(1)))))
   end)
 
+  it("loki says that an entry which is too old may have been stored by an earlier attempt", function()
+    respond = function() return { status = 400, body = "entry ignored, reason: 'entry too far behind'" } end
+    local _, failures <const> = open "loki"(records(2))
+    assert.matches("may have been stored.*too far behind", failures[1].reason)
+  end)
+
   it("otlp reports all records of a partly rejected request as failed, and does not resend them", function()
     local write <const>, partial <const> = open("otlp", { many = 2 }), "\10\7\8\1\18\3old"
     respond = function() return { headers = PROTOBUF, body = #requests == 1 and partial or "\10\6\18\4slow" } end

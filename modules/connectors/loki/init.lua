@@ -79,10 +79,16 @@ local function read_response(response)
   return (response.status == 204 or response.status == 200 and response.body == "") and {} or nil
 end
 
+-- Loki stores the valid entries of a rejected request. Their repeats are then too old if later ones were stored.
+local function explain_error(response)
+  return response.body:find("too far behind", 1, true)
+    and "too old, but may have been stored by an earlier attempt: " .. response.body or nil
+end
+
 return bulk_sender.destination {
   name = "loki", title = "Grafana Loki", doc = "Sends records as log entries to Grafana Loki.",
   options = OPTIONS, api = "Loki's push API", path = "/loki/api/v1/push", content_type = "application/json",
   headers = function(options) return { ["X-Scope-OrgID"] = options.tenant } end,
   check = function(options) return select(2, parse_labels(options)) end,
-  open = open, encoder = new_encoder, body = build_body, read = read_response,
+  open = open, encoder = new_encoder, body = build_body, read = read_response, explain = explain_error,
 }

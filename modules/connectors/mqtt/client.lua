@@ -293,13 +293,19 @@ end
 
 --- Returns the topics that the session has instead of the wanted ones, or nil while the broker's responses are pending.
 ---@param wanted string[]
+---@param previous string[]? the topics that the session had before
 ---@return string[]?
-function Client:subscribed_topics(wanted)
+---@return string[]? possible also has the topics whose renewal was rejected, because the broker may still deliver them
+function Client:subscribed_topics(wanted, previous)
   if next(self.pending_topics) then return nil end
   local topics <const> = {}
   for _, topic in ipairs(wanted) do topics[#topics + 1] = not self.rejected[topic] and topic or nil end
   for topic, retry in pairs(self.rejected) do topics[#topics + 1] = retry == Client.unsubscribe and topic or nil end
-  return topics
+  local possible <const> = table.move(topics, 1, #topics, 1, {})
+  for _, topic in ipairs(previous or {}) do
+    possible[#possible + 1] = self.rejected[topic] == Client.subscribe and topic or nil
+  end
+  return topics, possible
 end
 
 --- Acknowledges stored messages. If the connection breaks before the broker receives this, it sends them again.

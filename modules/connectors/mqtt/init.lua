@@ -55,9 +55,9 @@ local function update_subscriptions(self, client)
   return ok, message, code
 end
 
--- Logs the topics that the broker has accepted, and stores them if they have changed.
-local function on_subscribed(self, topics)
-  local place <const> = { topics = topics, qos = self.options.qos }
+-- Logs the topics that the broker has accepted, and stores those that the session may have, if they have changed.
+local function on_subscribed(self, topics, possible_topics)
+  local place <const> = { topics = possible_topics, qos = self.options.qos }
   if topics[1] then
     self.context.log("info", ("subscribed to %s at %s"):format(table.concat(topics, ", "), self.server.name))
   end
@@ -84,9 +84,9 @@ local function receive_messages(self, client)
   local ok, message = update_subscriptions(self, client)
   local announced
   while ok do
-    local topics <const> = client:subscribed_topics(self.options.topics)
+    local topics, possible_topics = client:subscribed_topics(self.options.topics, (self.context.place or {}).topics)
     if topics and not deep_equal(topics, announced) then
-      announced, ok, message = topics, on_subscribed(self, topics)
+      announced, ok, message = topics, on_subscribed(self, topics, possible_topics)
       if not ok then return message end
     end
     local messages

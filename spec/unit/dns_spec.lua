@@ -46,6 +46,13 @@ describe("a DNS response", function()
     assert.equal(3000, #assert(dns.decode(header(0x8180, 3000) .. QUESTION .. srv:rep(3000))).records)
   end)
 
+  it("is rejected if a name has a long chain of pointers, which would be slow to decode", function()
+    local records <const> = { record(POINTER, 16, "") }
+    for i = 2, 300 do records[i] = record(string.pack(">I2", 0xC000 | #QUESTION + 12 * (i - 1)), 16, "") end
+    assert.truthy(dns.decode(header(0x8180, 127) .. QUESTION .. table.concat(records)))
+    assert.is_nil(dns.decode(header(0x8180, 300) .. QUESTION .. table.concat(records)))
+  end)
+
   it("is resolved through CNAME records, and yields nothing for a CNAME loop", function()
     local answer = assert(dns.decode(header(0x8180, 3) .. QUESTION .. record(POINTER, 5, "\1b\0")
       .. record("\1b\0", 1, "\10\0\0\2") .. record("\1c\0", 1, "\10\0\0\3")))

@@ -31,7 +31,7 @@ end
 -- Returns the name at `at` in lower case, and its end, or nil if it is malformed.
 local function read_name(bytes, at)
   local labels, size, after, before = {}, 0, nil, at
-  while true do
+  for _ = 0, NAME_MAX + 1 do -- enough for a pointer before each label; a longer chain of pointers would only waste time
     local length = bytes:byte(at)
     if not length then return nil end
     if length == 0 then return table.concat(labels, "."):lower(), after or at + 1 end

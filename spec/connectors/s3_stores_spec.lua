@@ -4,6 +4,7 @@ package.path = package.path:find("./modules/?.lua", 1, true) and package.path
   or "./modules/?.lua;./modules/?/init.lua;" .. package.path
 
 local aws_mock <const> = require "spec.support.aws_mock"
+local dead_letter_queue <const> = require "mycorrizal.workflow.failures.dead_letter_queue"
 local destination <const> = require "connectors.s3.destination"
 local ranged_reads <const> = require "connectors.s3.ranged_reads"
 local record <const> = require "mycorrizal.record"
@@ -97,17 +98,32 @@ describe("an object in an S3-compatible store", function()
   end)
 
   it("becomes a failed record if it is new, but older than the objects that the source has forgotten", function()
-    mock.set { objects = { ["a.jsonl"] = { text = lines(1) } } }
-    local position <const> = { turn = 7, offset = 9, lines = 1, since = 1 << 41, seen = {}, day_counts = {} }
-    local handle <const> = assert(source.open(
-      { url = "s3://b?endpoint=" .. mock.url, access_key = "key", secret_key = "secret", every = 1, late = 1 },
-      { engine = record.engine(), once = true, base = ".", positions = { objects = position }, stops = {} }))
+    mock.set { objects = { ["a.jsonl"] = { text = lines(1) }, ["b.csv"] = { text = "\n" } } }
+    local start <const> = { turn = 6, offset = #lines(1), lines = 1, since = 1, seen = {} }
+    local handle <const> = assert(source.open({
+      url = "s3://b?endpoint=" .. mock.url, access_key = "key", secret_key = "secret", every = 0, late = 1,
+      record_max = 1 << 20,
+    }, {
+      engine = record.engine(), base = ".", positions = { objects = start }, stops = {}, batch_size = 1 << 16,
+      log = function() end,
+    }))
     finally(function() source.close(handle) end)
-    local batch <const>, _, to <const> = source.read(handle)
-    assert.matches("1 of 2026-01-01", batch:failures()[1].reason, 1, true)
-    -- A destination that is ahead would skip a batch if the report had a place of its own in the order.
-    assert.same({ 7, 9, 1 }, { to.turn, to.offset, to.repeats })
-    assert.is_nil((source.read(handle)))
+    local function key_of(from, to)
+      return dead_letter_queue.failed_record_key("w", { source = "s", part = "objects", from = from, to = to }, 1)
+    end
+    local _, _, from = source.read(handle)
+    local last_read <const>, is_used <const>, late_objects <const> = from, { [key_of(start, from)] = true }, {}
+    function handle.client.list_objects() return late_objects end
+    for count = 1, 2 do
+      late_objects[count] = { key = "late-" .. count, etag = "", size = 1, modified = 0 }
+      local batch <const>, _, to <const> = source.read(handle)
+      assert.matches("1 of 1970-01-01", batch:failures()[1].reason, 1, true)
+      assert.same({ ["1970-01-01"] = count }, to.day_counts)
+      assert.is_nil(is_used[key_of(from, to)], "the report replaces another failed record")
+      -- No batch ends in b.csv. A destination that stored a position there would skip a later batch after a restart.
+      assert.same({ 7, last_read.offset, last_read.seen }, { to.turn, to.offset, to.seen })
+      is_used[key_of(from, to)], from = true, to
+    end
   end)
 
   it("is finished early by the s3 destination, "

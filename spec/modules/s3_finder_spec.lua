@@ -43,9 +43,9 @@ local function read(found, turn)
     for object in function() return found:pop_object() end do
       found:mark_read(object)
       turn = object.turn or (turn or 0) + 1
-      local since, seen, day_counts = found:prune_and_snapshot()
+      local since, seen = found:prune_and_snapshot()
       keys[#keys + 1] = object.key
-      position = { turn = turn, offset = 10, since = since, seen = seen, day_counts = day_counts }
+      position = { turn = turn, offset = 10, since = since, seen = seen, day_counts = found.day_counts }
     end
   until not found:has_more()
   return table.concat(keys, " "), position
@@ -95,7 +95,7 @@ describe("the objects that the S3 source lists", function()
     local found <const> = open(bucket, position)
     local function missed(reader)
       assert.equal("", read(reader))
-      return reader:take_missed()
+      return reader.missed
     end
     assert.is_nil(missed(found))
     bucket.objects["0001"], bucket.objects["0002"] = nil, nil

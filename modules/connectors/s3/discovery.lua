@@ -14,6 +14,8 @@ local ARCHIVE_CLASSES <const> = { GLACIER = true, DEEP_ARCHIVE = true }
 ---@class connectors.s3.finder
 ---@field since integer objects that were modified before this time are no longer read
 ---@field bytes integer the total size of the queued objects
+---@field day_counts table<string, integer>? how many objects of each date the last listing had
+---@field missed string? describes the objects that were new in the last listing, but too old to be read
 ---@field private client connectors.s3.client
 ---@field private prefix string
 ---@field private matches_key fun(key: string): boolean
@@ -25,8 +27,6 @@ local ARCHIVE_CLASSES <const> = { GLACIER = true, DEEP_ARCHIVE = true }
 ---@field private is_truncated boolean? the listing had more objects than the queue holds
 ---@field private replay_order table<string, integer>? the sequence number of each object that a destination already has
 ---@field private replay_since integer? that destination also has all objects that are older than this time
----@field private day_counts table<string, integer>? how many objects of each date the last listing had
----@field private missed string[] the numbers and dates of the new objects that were too old to be read
 ---@field private has_archived boolean?
 ---@field private log fun(level: string, message: string)
 local ObjectFinder <const> = {}
@@ -43,7 +43,7 @@ function M.new(client, prefix, options, position, log)
     client = client, prefix = prefix, late_ms = options.late * 1000 // 1, log = log, queue = {}, cursor = 0, bytes = 0,
     matches_key = options.match and glob.path_matcher(options.match) or function() return true end,
     since = position and position.since or 0, newest_ms = 0, seen = processed_objects.new(position and position.seen),
-    day_counts = position and position.day_counts, missed = {},
+    day_counts = position and position.day_counts,
   }, ObjectFinder)
 end
 
@@ -107,14 +107,17 @@ end
 -- Objects can arrive with an old date, as in a replicated bucket. Only their number tells them from those already read.
 -- Each day has its own count, so that objects which expire do not hide new ones.
 local function check_old_objects(self, days)
-  local day_counts <const> = {}
+  local day_counts <const>, missed <const> = {}, {}
   for day_number, day in pairs(days) do
     local date <const> = os.date("!%Y-%m-%d", day_number * DAY_MS // 1000)
     local new_count <const> = self.day_counts and math.min(day.old, day.old + day.seen - (self.day_counts[date] or 0))
-    if new_count and new_count > 0 then table.insert(self.missed, ("%d of %s"):format(new_count, date)) end
+    if new_count and new_count > 0 then table.insert(missed, ("%d of %s"):format(new_count, date)) end
     day_counts[date] = day.old + day.seen + day.unread
   end
+  table.sort(missed)
   self.day_counts = day_counts
+  self.missed = missed[1] and ("new objects were skipped, because their dates precede the period `late`: %s. Upload "
+    .. "them again, so that they get a new date, and raise `late`"):format(table.concat(missed, ", "))
 end
 
 --- Lists the bucket, and fills the queue with the unread objects.
@@ -139,17 +142,6 @@ function ObjectFinder:refill_queue()
   -- Objects delivered before the restart are replayed first. Once none is queued, return to the normal order.
   if not candidates[1] or not candidates[1].turn and candidates[1].order > 0 then self.replay_order = nil end
   return true
-end
-
---- Returns, only once, a description of the new objects that were too old to be read.
----@return string?
-function ObjectFinder:take_missed()
-  if not self.missed[1] then return nil end
-  table.sort(self.missed)
-  local dates <const> = table.concat(self.missed, ", ")
-  self.missed = {}
-  return ("new objects were skipped, because their dates precede the period `late`: %s. Upload them again, so that "
-    .. "they get a new date, and raise `late`"):format(dates)
 end
 
 --- Marks all existing objects as read.
@@ -198,14 +190,13 @@ end
 ---@param object connectors.s3.object?
 ---@return integer since
 ---@return table seen
----@return table<string, integer>? day_counts
 function ObjectFinder:prune_and_snapshot(object)
   local first_object, last_object = object or self.queue[self.cursor + 1], self.queue[#self.queue]
   local since_ms = math.min(self.newest_ms, loop.wall_ms()) - self.late_ms
   if first_object then since_ms = math.min(since_ms, first_object.modified) end
   if self.is_truncated and last_object then since_ms = math.min(since_ms, last_object.modified) end
   if not self.replay_order then self.since = math.max(self.since, self.seen:drop_older_than(since_ms)) end
-  return self.since, self.seen:snapshot(), self.day_counts
+  return self.since, self.seen:snapshot()
 end
 
 return M

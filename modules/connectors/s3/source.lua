@@ -38,7 +38,7 @@ local WORKBOOK_FORMAT <const> = { format = "jsonl", encoding = "utf-8" } -- The 
 ---@field private schemas table? Represents the column types of the last batch, if that came from a Parquet file.
 ---@field private offset integer The offset in that object up to which records have been delivered.
 ---@field private lines integer The number of lines before that offset.
----@field private repeats integer? Counts the batches from failed_batch(), as several can start at one offset.
+---@field private position table? The position after the latest batch.
 ---@field private pending string? Bytes that have been read, but not yet added to the batch.
 ---@field private listed_ms number When the bucket was last listed.
 ---@field private last_key string? The key of the object that was read last.
@@ -76,13 +76,12 @@ function M.open(options, context)
   if not client then return nil, message, code end
   local position, stop = context.positions[PARTITION_NAME], furthest_position(context.stops[PARTITION_NAME])
   local self = {
-    options = options, context = context, client = client, format_options = format_options,
+    options = options, context = context, client = client, format_options = format_options, position = position,
     batch = context.engine:batch(), turn = position and position.turn or 0, listed_ms = -math.huge, cast = cast_steps,
     finder = discovery.new(client, options.prefix or bucket_address.prefix, options, position, context.log),
   }
   self.prefetcher = ranged_reads.new(client, function(object) return self.finder:object_after(object) end)
   if stop and (not position or M.before(position, stop)) then self.finder:queue_redeliveries(stop) end
-  if position then self.offset, self.lines, self.repeats = position.offset, position.lines, position.repeats end
   if position and position.key then start_object(self, position, position) end
   self.is_skipping = context.start == "now" and not position
   return self
@@ -97,7 +96,6 @@ end
 -- Returns a batch with one failed record, for input that could not be parsed into a record.
 local function failed_batch(self, reason)
   local batch = self.context.engine:rows { self.object and { key = self.object.key, offset = self.offset } or {} }
-  self.repeats = (self.repeats or 0) + 1
   batch:fail(1, reason)
   return batch
 end
@@ -250,21 +248,28 @@ local function list_bucket_when_due(self)
 end
 
 local function current_position(self)
-  local since_ms, seen, day_counts = self.finder:prune_and_snapshot(self.object)
+  local since_ms, seen = self.finder:prune_and_snapshot(self.object)
   local result = {
     turn = self.turn, offset = self.offset, lines = self.lines, found = self.found, since = since_ms, seen = seen,
-    day_counts = day_counts, repeats = self.repeats,
+    day_counts = self.finder.day_counts,
   }
   for _, name in ipairs { "key", "etag", "size", "modified" } do result[name] = self.object and self.object[name] end
+  self.position = result
   return result
 end
 
--- Starts the next object, unless one is being read. Returns false at the end of a --once run. Returns true and a reason
--- if missed objects must be reported first.
+-- The report keeps the place of the latest batch. Rereading may end no batch at any later place, and a destination that
+-- had stored one would then skip a batch.
+local function report_missed_objects(self)
+  local batch <const>, report <const> = failed_batch(self, self.finder.missed), (self.position.report or 0) + 1
+  self.position = merge_tables(self.position, { day_counts = self.finder.day_counts, report = report })
+  self.finder.missed = nil
+  return batch, PARTITION_NAME, self.position
+end
+
+-- Starts the next object, unless one is being read or a report is due. Returns false at the end of a --once run.
 local function ensure_current_object(self)
-  while not self.object do
-    local missed <const> = self.finder:take_missed()
-    if missed then return true, missed end
+  while not self.object and not self.finder.missed do
     local object = self.finder:pop_object()
     if object then
       start_object(self, object)
@@ -292,7 +297,7 @@ function M.read(self)
   while true do
     local has_object, message, code = ensure_current_object(self)
     if not has_object then return nil, message, code end
-    if message then return failed_batch(self, message), PARTITION_NAME, current_position(self) end
+    if not self.object then return report_missed_objects(self) end
     local batch
     batch, message, code = read_object(self)
     if batch then return batch, PARTITION_NAME, current_position(self) end

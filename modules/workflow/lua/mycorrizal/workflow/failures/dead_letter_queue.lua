@@ -27,6 +27,7 @@ function M.failed_record_key(workflow, range, row, edge)
   -- So can the batches of one database transaction.
   if (range.from.change or 0) > 0 then repeat_suffix = ("_%012d"):format(range.from.change) end
   for _, digit in ipairs(range.from.steps or {}) do repeat_suffix = ("%s_%012d"):format(repeat_suffix, digit) end
+  if range.to.report then repeat_suffix = ("_%06d"):format(range.to.report) end -- This batch consumed no input.
   return ("%s/%s/%016d%s/%06d%s"):format(workflow, partition, range.from.offset or 0, repeat_suffix, row,
     edge and "/" .. edge or "")
 end

@@ -170,10 +170,13 @@ static void handle_start_failure(struct sim_node *node, int status, const char *
 }
 
 /* Returns the size of backup objects: small, so that shards span objects and pending uploads spill
- * to disk. It is larger under a memory limit, whose big values would take minutes to upload. */
+ * to disk. It is larger under a memory limit, whose big values would take minutes to upload, and
+ * under lasting faults, whose deadlines cover the snapshots of a resharding. */
 static uint32_t backup_object_size(const struct sim_world *world)
 {
-    uint32_t base_size = sim_has_feature(world, SIM_MEMORY_LIMIT) ? 768 : 48;
+    bool has_much_data =
+        sim_has_feature(world, SIM_MEMORY_LIMIT) || sim_has_feature(world, SIM_LASTING);
+    uint32_t base_size = has_much_data ? 768 : 48;
     return world->options.seed % 4 ? base_size << 2 * (world->options.seed % 4) : 0;
 }
 

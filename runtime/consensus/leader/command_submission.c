@@ -170,7 +170,7 @@ static void skip_retired_sequences(struct myco_commands *commands)
     }
 }
 
-static bool is_window_full(struct myco_commands *commands)
+bool myco_commands_is_full(struct myco_commands *commands)
 {
     uint64_t next = commands->sequence + 1;
     if (next - commands->window_start >= MYCO_LIMIT(PENDING_COMMANDS) &&
@@ -197,7 +197,7 @@ static void send_to_leader(struct myco_commands *commands, struct pending_comman
         return;
     }
     if (!leader || pending->rejection.status) return;
-    if (!pending->sequence && is_window_full(commands)) return;
+    if (!pending->sequence && myco_commands_is_full(commands)) return;
     if (!pending->sequence) pending->sequence = ++commands->sequence;
     myco_command_begin(
         &command, pending->kind, commands->self, commands->generation, pending->sequence);
@@ -223,7 +223,7 @@ int myco_commands_submit(struct myco_commands *commands, uint8_t kind, struct my
     }
     bool must_wait = awaits_join(commands, kind);
     if (body->failed || (must_wait ? MYCO_AT_LIMIT(PENDING_COMMANDS, commands->pending_count)
-                                   : is_window_full(commands))) {
+                                   : myco_commands_is_full(commands))) {
         myco_buf_free(body);
         return MYCO_EFULL;
     }

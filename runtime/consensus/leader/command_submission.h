@@ -38,4 +38,6 @@ void myco_commands_set_leader_hint(struct myco_commands *commands, uint64_t lead
 uint64_t myco_commands_leader(const struct myco_commands *commands);
 void myco_commands_receive(
     struct myco_commands *commands, uint64_t from, uint8_t type, struct myco_slice payload);
+/* Returns whether a new command would exceed the window of sequence numbers. */
+bool myco_commands_is_full(struct myco_commands *commands);
 size_t myco_commands_pending_count(const struct myco_commands *commands);

@@ -26,6 +26,7 @@
 #define POLL_MS                    5   /* The polling interval during handovers. */
 #define REPLICAS_PER_HANDOVER      32  /* One more concurrent handover per 32 local replicas. */
 #define HANDOVERS_ON_FULL_DISK_MAX 512 /* The limit if the disk is full, when writes fail anyway. */
+#define COMMAND_BACKLOG_MAX        64
 #define WATCH_WAIT_MS_MAX          1000 /* How long a sealed shard waits for its watches. */
 /* A primary keeps its role at least this long, even if placement prefers another node. That node
  * may have just given up the role for being slow, which gossip has not reported yet. */
@@ -125,7 +126,10 @@ static uint64_t find_successor(
     uint64_t successor = choose_with_engine(core, septum, record, set, urgency);
     if (!successor || urgency != BALANCE) return successor;
     uint64_t key = handover_key(replica, successor);
+    /* A backlog of Raft commands prolongs the pause, so it defers a move that is optional. */
     bool must_wait =
+        (myco_commands_pending_count(core->commands) > COMMAND_BACKLOG_MAX &&
+            myco_shard_has_target_node(record, core->identity.id)) ||
         myco_now_ms(core->env) - replica->replication.primary_since_ms < PRIMARY_TENURE_MS_MIN ||
         myco_progress_backoff_ms(core->progress, MYCO_LOOP_HANDOVER, key);
     return must_wait ? 0 : successor;
@@ -188,8 +192,7 @@ static void activate_primaries_to_move(struct myco_core *core, bool move_all)
 
 bool core_hand_over_primaries(struct myco_core *core, bool move_all, struct myco_timer *retry)
 {
-    if (!core->joined || myco_commands_pending_count(core->commands) > 64)
-        return move_all && core->joined;
+    if (!core->joined) return false;
     struct myco_buf body = {0};
     uint32_t sealed_count = 0,
              sealed_max = MYCO_LIMIT(HANDOVERS) + core->replicas.count / REPLICAS_PER_HANDOVER;
@@ -220,7 +223,7 @@ bool core_hand_over_primaries(struct myco_core *core, bool move_all, struct myco
         if (!myco_shard_revoke_read_leases(replica->shard) || !is_flushed) continue;
         bool is_disk_stuck = (core->shards->space.journal_error || core_disk_is_hung(core)) &&
                              core_replica_uses_journal(replica);
-        if (core->replication->handover_in_flight ||
+        if (core->replication->handover_in_flight || myco_commands_is_full(core->commands) ||
             !(is_disk_stuck || myco_shard_is_sealed_and_drained(replica->shard)))
             continue;
         if (!is_disk_stuck && core_backup_has_pending_acks(replica)) continue;

@@ -57,7 +57,17 @@ static bool ranks_before(const struct move_rank *a, const struct move_rank *b)
     return a->table_bytes < b->table_bytes;
 }
 
-static struct core_replica *pick_next_move(struct core_moves *moves)
+/* Returns whether the transfer may never end, for example because its target's disk is full. */
+static bool has_unfit_target(const struct core_replica *replica)
+{
+    struct myco_full_sync_status syncs[2 * MYCO_REPLICAS_MAX];
+    size_t count = myco_shard_list_full_syncs(replica->shard, syncs, 2 * MYCO_REPLICAS_MAX);
+    for (size_t i = 0; i < count; i++)
+        if (core_member_placement_fitness(syncs[i].node, replica->core) == MYCO_UNFIT) return true;
+    return false;
+}
+
+static struct core_replica *pick_next_move(struct core_moves *moves, bool needs_fit_target)
 {
     struct core_replica *best_replica = NULL;
     struct move_rank best_rank = {0};
@@ -68,16 +78,11 @@ static struct core_replica *pick_next_move(struct core_moves *moves)
         }
         struct move_rank rank = rank_of(moves, replica);
         if (best_replica && !ranks_before(&rank, &best_rank)) continue;
+        if (needs_fit_target && has_unfit_target(replica)) continue;
         best_replica = replica;
         best_rank = rank;
     }
     return best_replica;
-}
-
-static void release_idle_transfer_slots(struct core_moves *moves)
-{
-    MYCO_LIST_EACH_OF (struct core_replica, replica, &moves->active, replication.transfer_link)
-        if (!myco_shard_list_full_syncs(replica->shard, NULL, 0)) core_move_release_slot(replica);
 }
 
 static void refill_transfer_budget(struct core_moves *moves)
@@ -120,15 +125,29 @@ static void start_transfer(struct core_moves *moves, struct core_replica *replic
     moves->active_count++;
 }
 
+/* Transfers to unfit nodes do not count as concurrent, or they could hold all slots permanently.
+ * To limit their buffers, one starts only if no other is active. */
+static void assign_transfer_slots(struct core_moves *moves)
+{
+    uint32_t unfit_count = 0;
+    MYCO_LIST_EACH_OF (struct core_replica, replica, &moves->active, replication.transfer_link) {
+        unfit_count += has_unfit_target(replica);
+        if (!myco_shard_list_full_syncs(replica->shard, NULL, 0)) core_move_release_slot(replica);
+    }
+    struct core_replica *next;
+    while (moves->active_count - unfit_count < moves->limits->concurrency &&
+           (next = pick_next_move(moves, unfit_count > 0))) {
+        start_transfer(moves, next);
+        unfit_count += has_unfit_target(next);
+    }
+}
+
 static void pace_moves(void *data)
 {
     struct core_moves *moves = data;
-    struct core_replica *replica;
     uint64_t started_ns = myco_now_ns(moves->core->env);
     moves->limits = core_transfer_limits(moves->core);
-    release_idle_transfer_slots(moves);
-    while (moves->active_count < moves->limits->concurrency && (replica = pick_next_move(moves)))
-        start_transfer(moves, replica);
+    assign_transfer_slots(moves);
     refill_transfer_budget(moves);
     MYCO_METRIC_SET(moves->core->env->metrics, MOVES, moves->active_count);
     if (myco_list_empty(&moves->active)) {

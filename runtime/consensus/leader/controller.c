@@ -244,9 +244,11 @@ void myco__controller_propose(
     struct myco_buf command = {0};
     myco_command_begin(&command, kind, controller->options.self, controller->options.generation, 0);
     myco_buf_append(&command, body);
-    /* Like a lost proposal, a refused one is made again by a later round. */
-    (void)submit_command(controller, &command);
     myco_buf_free(body);
+    if (submit_command(controller, &command) == 0) return;
+    /* A later round repeats a refused proposal, but the passes have already moved beyond it. */
+    if (kind == MYCO_COMMAND_PLACE) myco__placement_schedule(controller, 0);
+    if (kind == MYCO_COMMAND_TRANSFER) controller->election_input_hash = 0;
 }
 
 /* Logs a LEAVE command on behalf of a dead member, with a sequence number that the member never
@@ -286,10 +288,6 @@ void myco_controller_on_applied(
     }
     if (head->kind == MYCO_COMMAND_FORGET || (is_leave && is_client))
         drop_forgotten_members(controller);
-    /* A deletion moves the later septa forward, and a placement pass must not skip one of them. */
-    if (head->kind == MYCO_COMMAND_SEPTUM_DELETE && controller->septa_placed &&
-        controller->septa_placed < controller->options.state->septum_count)
-        controller->septa_placed--;
     if (is_own_proposal && head->kind == MYCO_COMMAND_LEASE) controller->lease_proposed_ms = 0;
     if (is_own_proposal && controller->pending_proposals) controller->pending_proposals--;
     if (myco_raft_log_can_grant_leases(controller->options.log)) myco_controller_wake(controller);

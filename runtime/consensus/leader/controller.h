@@ -153,6 +153,7 @@ struct myco_controller {
     struct myco_timer timer, lease_timer;
     unsigned idle_rounds; /* Control loop iterations since the last change. */
     uint64_t term, pending_proposals, last_proposal_ns;
+    uint64_t last_placed_septum;
     uint64_t placement_hash, septa_placed; /* Hash of the placement input; septa placed with it. */
     uint64_t evaluating_input_hash; /* Hash of the input of the background policy run; 0 if none. */
     uint64_t refused_shard_count; /* Shards that the policy refused to place in the current run. */

@@ -116,10 +116,23 @@ static void record_pass_progress(
     struct myco_controller *controller, uint32_t septa_placed, uint32_t blocked)
 {
     controller->septa_placed = septa_placed;
+    if (septa_placed)
+        controller->last_placed_septum = controller->options.state->septa[septa_placed - 1]->id;
     controller->refused_shard_count = septa_placed ? controller->refused_shard_count + blocked : 0;
     if (septa_placed >= controller->options.state->septum_count)
         MYCO_METRIC_SET(
             controller->options.env->metrics, PLACEMENT_BLOCKED, controller->refused_shard_count);
+}
+
+/* A deletion, also by a resharding, moves the later septa forward, and the pass must not skip one.
+ * Septa are in the order of their IDs. Returns whether a placed one was deleted. */
+static bool discount_deleted_septa(struct myco_controller *controller)
+{
+    const struct myco_state *state = controller->options.state;
+    uint64_t before = controller->septa_placed, count = min_u64(before, state->septum_count);
+    while (count && state->septa[count - 1]->id > controller->last_placed_septum) count--;
+    controller->septa_placed = count;
+    return count < before;
 }
 
 /* Schedules placement if space may have become free, or a replica in transfer may no longer fit. */
@@ -172,9 +185,9 @@ bool myco__controller_place_shards(struct myco_controller *controller)
         myco__capacity_awaits_reports(controller) || has_awaited_members(controller);
     uint64_t hash = placement_input_hash(controller);
     schedule_on_capacity_change(controller);
-    bool must_recount =
-        controller->refused_shard_count && controller->septa_placed > state->septum_count;
-    if (hash != controller->placement_hash || is_new_pass_due(controller) || must_recount) {
+    if (discount_deleted_septa(controller) && controller->refused_shard_count)
+        myco__placement_schedule(controller, 0); /* The refused shards must be counted again. */
+    if (hash != controller->placement_hash || is_new_pass_due(controller)) {
         controller->placement_hash = hash;
         controller->next_placement_pass_ms = 0;
         record_pass_progress(controller, 0, 0);

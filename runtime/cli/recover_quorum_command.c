@@ -316,6 +316,9 @@ static int recover_cluster(struct recover_context *recover, struct myco_err *err
             "the end of the consensus log is lost, and recovery deletes the data of the septa that "
             "it created: recover a voter with an intact log, or copy this directory and pass "
             "--yes");
+    if (rc == 0)
+        fprintf(stderr, "mycorrizal: recover only one node, and only once: no node can detect "
+                        "another recovery, which assigns the same versions and fencing tokens\n");
     if (rc == 0 && !recover->dry_run) {
         myco_state_recover(recover->state, recover->lost_ids, recover->lost_id_count);
         rc = myco_raft_log_recover(recover->raft_log, &recover->recovery, err);

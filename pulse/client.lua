@@ -60,6 +60,12 @@ local function end_all(self, message)
   self.waiting = {}
 end
 
+local function send(self, message)
+  local bytes, why, code = frame.encode(message)
+  if not bytes then return nil, why, code end
+  return self.stream:send(bytes)
+end
+
 local function append(list, page) return table.move(page, 1, #page, #list + 1, list) end
 
 -- A long list arrives in pages, and the final reply has its last rows.
@@ -81,6 +87,8 @@ local function receive(self, message)
     waiting.rows = append(waiting.rows or {}, message.page)
   elseif message.table_page then
     waiting.table_rows = append(waiting.table_rows or {}, message.table_page)
+  elseif message.confirm then -- on_part() has returned for all earlier parts.
+    send(self, { id = message.id, op = "feed", bytes = "" })
   elseif waiting.on_part then
     waiting.on_part(message)
   end
@@ -131,12 +139,6 @@ function M.use_token(path)
   credential, message = text_file.read_token(path)
   if not credential then return nil, message end
   return true
-end
-
-local function send(self, message)
-  local bytes, why, code = frame.encode(message)
-  if not bytes then return nil, why, code end
-  return self.stream:send(bytes)
 end
 
 -- Sends it; done(reply) is called once, on_part(part) for what comes before.

@@ -168,7 +168,7 @@ local function ask(client, parsed)
   end
   local request = {
     op = "command", name = definition.name, args = parsed.args, flags = parsed.flags, limit = definition.limit or 60,
-    account = files.account(),
+    account = files.account(), confirms = true,
   }
   local reply, message, code
   if parsed.flags.where then

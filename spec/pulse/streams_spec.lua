@@ -51,6 +51,34 @@ describe("pulse", function()
     assert.equal("orders.8\teight\n", pulse("fetch", "orders", "late", "--from", "2"))
   end)
 
+  -- Runs pulse in a shell, so that `words` can redirect its output.
+  local function in_shell(words)
+    local line = ("%s/bin/pulse --connect %s %s"):format(helper.build, node.socket, words)
+    return helper.run_program { "/bin/sh", "-c", line }
+  end
+
+  it("acknowledges fetched messages only if it has written them", function()
+    pulse("-e", [[
+      local stream = cytoplasm:stream("unwritten", {})
+      for _, data in ipairs { "first", ("x"):rep(1 << 20), "last" } do assert(stream:publish("a", data)) end
+    ]])
+    assert.equal(2, in_shell("fetch unwritten readers --count 3 >/dev/full").status)
+    assert.equal("a\tfirst\n", in_shell("fetch unwritten readers --count 3 --wait 10s | head -n 1").out)
+    local all = pulse("fetch", "unwritten", "readers", "--count", "3", "--wait", "10s")
+    assert.equal("a\tfirst\na\tx\na\tlast\n", (all:gsub("x+", "x")))
+    assert.equal(1, helper.pulse(node, { "fetch", "unwritten", "readers" }).status)
+  end)
+
+  it("replays and fetches more than the node buffers for a client", function()
+    pulse("-e", [[
+      local stream = cytoplasm:stream("large", {})
+      for _ = 1, 40 do assert(stream:publish("a", ("x"):rep(1 << 20))) end
+    ]])
+    assert.equal(40, tonumber(in_shell("replay large | wc -l").out))
+    assert.equal(40, tonumber(in_shell("fetch large readers --count 40 | wc -l").out))
+    pulse("stream", "delete", "large", "--yes")
+  end)
+
   it("fetches with the filter of an existing consumer group, and leaves that filter unchanged", function()
     pulse("-e", [[
       local stream = cytoplasm:stream("shared", {})

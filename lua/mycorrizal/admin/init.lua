@@ -12,6 +12,7 @@
 --     → {id, op = "events", from?, follow?}                ← {id, events}…, {id, all = true}, {id, events}…
 --     → {id, op = "log", from?, follow?}                   ← the same, of lines of the log
 --     → {id, op = "command", name, args, flags}            ← {id, item}…, {id, done = true, result}
+--       with `confirms`                                    ← also {id, confirm = true}: send a feed after the items
 --       inspect or command of a long list, with `paged`    ← {id, page}… first: rows that precede those of the reply
 --       such a command, with `paged = "rows"`              ← also {id, table_page}…: the same for result.rows
 --     → {id, op = "load", septum, records}                 ← {id, done = true, stored}
@@ -20,7 +21,7 @@
 --       either of these, with `heartbeats`                 ← also {id, silence_ms} every second
 --     → {id, op = "transfer", to}                          ← {id, done = true}
 --     → {id, op = "tunnel", to = node id}                  ← {id, open = true}, {id, bytes}… of that node's server
---     → {id, op = "feed", bytes}                           (for the server at the other end of that tunnel)
+--     → {id, op = "feed", bytes}                           (for the other end of that tunnel, or for a command)
 --     → {id, op = "cancel"}                                (ends the request of that id)
 --     ← {id, error = message, code, traceback?}            instead of done
 --
@@ -84,6 +85,7 @@ local function answer(connection, id, message)
   if not bytes then bytes = frame.encode({ id = id, error = why, code = code }) end
   local queued = connection.stream:send(bytes)
   if not queued or limits.has_too_much_unread(connection, queued, #bytes) then close(connection) end
+  return queued
 end
 
 local function fail(connection, id, message, code)
@@ -121,7 +123,7 @@ local function run(connection, request, handler, hold)
       log_in = function(name) log_in(connection, name) end,
       session = connection.session,
       tunnels = connection.admin.tunnels,
-      tell = function(part) answer(connection, request.id, part) end,
+      tell = function(part) return answer(connection, request.id, part) end,
       on_feed = function(callback) running.feed = callback end,
     }, request)
   end)

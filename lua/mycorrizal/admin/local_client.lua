@@ -26,7 +26,7 @@ function LocalClient:request(request, on_part)
   return authorize.run(self.node, self, request, function()
     return requests[request.op]({
       node = self.node, who = self.who, tunnels = self.node.tunnels, stays = self.stays,
-      tell = on_part or function() end,
+      tell = function(part) if on_part then on_part(part) end end,
     }, request)
   end)
 end

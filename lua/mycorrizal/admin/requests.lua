@@ -269,6 +269,16 @@ function M.complete(context, request)
   return { start = start, names = names }
 end
 
+-- Waits until the client has written all items. The HTTP API and older clients do not confirm that.
+local function wait_for_output(context, request)
+  if not (request.confirms and context.on_feed) then return end
+  task.await(function(callback)
+    context.on_feed(callback)
+    context.tell({ confirm = true })
+    return true
+  end)
+end
+
 --- Runs a command; its arguments were checked by the client, and are checked again.
 function M.command(context, request)
   local command <const> = require "mycorrizal.command" -- loaded late, because most nodes never run a command
@@ -286,7 +296,8 @@ function M.command(context, request)
     stays = context.stays,
     account = type(request.account) == "string" and request.account or nil,
     may = function(...) return context.node.access:may(context.who, ...) end,
-    emit = function(item) context.tell({ item = filter(item) }) end,
+    emit = function(item) return context.tell({ item = filter(item) }) end,
+    flush = function() wait_for_output(context, request) end,
   }, args, request.flags or {})
   if not result then return nil, hints.add_suggestion(context.node, context.who, why), code end
   result = filter(result)

@@ -45,8 +45,9 @@
 ---@field preview (fun(args: table): string?)? Names a command whose `warning` the client shows before it runs this one.
 ---@field run myco.command.run?
 ---@field alone boolean? `run` needs no node, and runs in the client
---- The context is {node, who, emit(item), may(system, method, name)}. admin/required_rights.lua lists the permission
---- that a command requires, and the command checks any further permissions with `may`.
+--- The context is {node, who, emit(item), flush(), may(system, method, name)}. admin/required_rights.lua lists the
+--- permission that a command requires, and the command checks any further permissions with `may`.
+--- `emit` returns the number of unsent bytes, if known. `flush` waits until pulse has written the items.
 --- The result is {value = for --json, text = for people, bytes = written to stdout unchanged, columns = the columns of
 --- the value's rows, missing = a message, head = a line above the rows, rows = the rows if the value is not a list,
 --- status = the exit status, headings = by column, if a heading differs from the column's name}.

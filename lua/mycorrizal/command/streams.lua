@@ -8,6 +8,7 @@ local task <const> = require "mycorrizal.task"
 local FENCE <const> = require("mycorrizal.command.flags").fence
 local JSON <const> = require("mycorrizal.command.flags").json
 local PAGE_MAX <const> = 1024 -- the most messages that one read returns
+local UNSENT_MAX <const> = 1 << 20 -- bytes; above this, a command waits for its client
 local FOLLOW_MS <const> = 1000
 
 -- ── Listing ──
@@ -137,11 +138,12 @@ end
 
 -- ── Replaying ──
 
-local function show(msg)
-  return {
+local function show(context, msg)
+  local unsent <const> = context.emit {
     partition = msg.partition, offset = msg.offset, time_ms = msg.time_ms, subject = msg.subject, key = msg.key,
     id = msg.id, headers = msg.headers, data = msg.data,
   }
+  if (unsent or 0) > UNSENT_MAX then context.flush() end
 end
 
 local function replay(context, args, flags)
@@ -156,7 +158,7 @@ local function replay(context, args, flags)
   local ok, message, code = read_all(context, args.stream, options, function(msg)
     if flags.count and seen >= flags.count then return false end
     seen = seen + 1
-    if not flags.to then return context.emit(show(msg)) end
+    if not flags.to then return show(context, msg) end
     local published, why, failed = context.node.cytoplasm:publish(flags.to, msg.data)
     if published then return end
     failure = { why, failed }
@@ -182,10 +184,10 @@ local function fetch(context, args, flags)
   if #page == 0 then
     return { missing = ("stream %s has no new messages for group %s"):format(args.stream, args.group) }
   end
-  for _, msg in ipairs(page) do
-    context.emit(show(msg))
-    if not flags.keep then msg:ack() end
-  end
+  for _, msg in ipairs(page) do show(context, msg) end
+  if flags.keep then return { items = true } end
+  context.flush()
+  for _, msg in ipairs(page) do msg:ack() end
   return { items = true }
 end
 
@@ -343,6 +345,8 @@ return {
   },
   {
     name = "fetch", summary = "Prints and acknowledges the next messages of a consumer group.",
+    doc = "The messages are acknowledged once all of them are written. If that fails, or exceeds the group's ack "
+      .. "timeout, they can be delivered again.",
     args = { { "stream" }, { "group", "Name of the consumer group. It is created if it does not exist." } },
     flags = {
       json = {

@@ -116,6 +116,7 @@ void backup_measure_lag(struct core_backup *backup)
     uint64_t most_overdue_ms = 0;
     for (uint32_t i = 0; i < backup->upload_plan_count; i++)
         most_overdue_ms = max_u64(most_overdue_ms, overdue_ms(backup, &backup->plans[i], now_ms));
+    backup->uploads->overdue_ms = most_overdue_ms;
     MYCO_METRIC_SET(core->env->metrics, STORE_OVERDUE_MS, most_overdue_ms);
     MYCO_METRIC_SET(core->env->metrics, STORE_BEHIND_BYTES, bytes);
     MYCO_METRIC_SET(core->env->metrics, STORE_BEHIND_MS, now_ms + 1 - oldest_ms);

@@ -336,6 +336,8 @@ static uint64_t probe_interval_ms(const struct core_store *store, uint64_t now_m
     if (!core->options.store_lease_ms) return PROBE_INTERVAL_MS;
     if (core->member->is_founder && now_ms < core->started_ms + NEW_CLUSTER_MS)
         return STORE_RECHECK_MS;
+    /* The lease says nothing about a follower's access to the store, and an upload may hang. */
+    if (core->uploads->overdue_ms >= STORE_RECHECK_MS) return PROBE_INTERVAL_MS;
     bool is_follower = !myco_raft_log_is_leader(core->log) && core_has_reachable_leader(core);
     return is_follower ? FOLLOWER_PROBE_INTERVAL_MS : LEADER_PROBE_INTERVAL_MS;
 }

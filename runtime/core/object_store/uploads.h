@@ -56,6 +56,7 @@ struct core_backup_progress {
         struct myco_map move_sources; /* backup_shard_key() → struct move_source */
         uint32_t pending_ack_count;
         uint64_t latency_ms, leader_latency_ms;
+        uint64_t overdue_ms; /* How far the uploads are behind the policy's schedule. */
         /* The following fields are used only while this node writes the manifests. */
         uint64_t epoch; /* This node's epoch as the manifest writer, or 0. */
         struct myco_chain *chain;

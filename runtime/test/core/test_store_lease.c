@@ -5,6 +5,7 @@
 #include "control_kit.h"
 #include "core/backup/backup.h"
 #include "core/lifecycle/lifecycle_internal.h"
+#include "core/object_store/same_store_proof.h"
 #include "core/object_store/store_lease_keys.h"
 #include "core/reshard/reshard.h"
 #include "env/sim/store_requests.h"
@@ -578,6 +579,33 @@ static void test_resharding_on_slow_store(uint64_t latency_ms, bool is_one_node_
     cluster_stop();
 }
 
+static bool reports_store_problem(void *core)
+{
+    char reason[200];
+    return core_store_describe_problem(core, reason, sizeof reason);
+}
+
+/* A follower neither renews the lease nor writes manifests, and a hanging upload does not fail. */
+static void test_hanging_uploads_of_follower(void)
+{
+    create_hosts(true);
+    for (unsigned host = 0; host < 3; host++) add_node(host);
+    uint64_t septum = create_septum("orders", SPEC);
+    run_for(60000);
+    unsigned follower = 0;
+    for (unsigned shard = 0; shard < 8; shard++) {
+        unsigned host = host_of(septum_named(0, "orders")->shards[shard].set.primary);
+        if (host != leader_host(0, "mycel") && !myco_raft_log_is_leader(core_of(host)->log))
+            follower = host;
+    }
+    myco_sim_set_store_fault(cluster.sim, follower,
+        &(struct myco_sim_store_fault){MYCO_SIM_ANY_REQUEST, 0, 40000, UINT64_MAX});
+    put_keys(0, septum, 0, KEY_COUNT, 1);
+    ok(myco_sim_run_until(cluster.sim, reports_store_problem, core_of(follower), 30000),
+        "a follower reports within 30 s that the store does not reply");
+    cluster_stop();
+}
+
 static bool is_ready(void *core)
 {
     return myco_core_is_ready(core);
@@ -617,6 +645,7 @@ int main(void)
     test_resharding_on_slow_store(3000, false);
     test_resharding_on_slow_store(25000, false);
     test_resharding_on_slow_store(25000, true);
+    test_hanging_uploads_of_follower();
     test_ready_node_votes(false);
     test_ready_node_votes(true);
     return plan_done();

@@ -345,8 +345,9 @@ return {
   },
   {
     name = "fetch", summary = "Prints and acknowledges the next messages of a consumer group.",
-    doc = "The messages are acknowledged once all of them are written. If that fails, or exceeds the group's ack "
-      .. "timeout, they can be delivered again.",
+    doc = "The messages are acknowledged once all of them are written. If that fails, they are delivered again. "
+      .. "Writing for longer than the group's ack timeout counts as a failed attempt, which can repeat them or make "
+      .. "them dead letters.",
     args = { { "stream" }, { "group", "Name of the consumer group. It is created if it does not exist." } },
     flags = {
       json = {

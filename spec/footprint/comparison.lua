@@ -8,7 +8,7 @@ local M <const> = {}
 local STEPS <const>, VALUE_SIZE <const> = 150, 2000
 local RUNS_MAX <const> = 20
 -- The results of these depend on when retries, delays and schedules become due.
-local TIMED_VERBS <const> = "events fetch take_job read select stream_info"
+local TIMED_VERBS <const> = "events fetch take_job list read select stream_info"
 local RUNS <const> = {
   { condition = "none", nodes = 1 }, { condition = "none", nodes = 3 }, { condition = "full disk", nodes = 1 },
   { condition = "memory limit", nodes = 1 },

@@ -1,5 +1,6 @@
 -- Tests values that are easily lost or altered in MySQL. Set MYSQL_PROGRAMS to use MySQL instead of MariaDB.
 
+local connector <const> = require "spec.support.connector"
 local helper <const> = require "spec.support.helper"
 local mysql <const> = require "spec.support.mysql"
 local types <const> = require "spec.support.mysql_types"
@@ -40,6 +41,20 @@ describe("the mysql connector", function()
     server:ask [[create table t (id int(5) zerofill primary key, d decimal(6,2) zerofill, f double zerofill, y year);
       insert into t values (0, 0.5, 1.5, 0), (42, 10, 0, 2026)]]
     assert.equal('{"id":0,"d":0.50,"f":1.5,"y":0}\n{"id":42,"d":10.00,"f":0,"y":2026}\n', read())
+  end)
+
+  it("rejects the numbers that the server would round, also if they have spaces around them", function()
+    server:ask "create table t (d decimal(5,2), i int, f float, e double, y year)"
+    local destination <const> = assert(connector.destination("mysql", { url = server.url, table = "t" }, {}))
+    local lines <const> = {
+      '{"d":" 1.5","i":"2 ","f":" 0.5","y":0}', '{"d":" 1.005"}', '{"i":"1.5 "}', '{"f":" 16777217"}', '{"f":1e-50}',
+      '{"e":1e-400}', '{"y":2026.4}', '{"y":26.0}',
+    }
+    assert(destination:positions())
+    local _, failures <const> = assert(destination:write(table.concat(lines, "\n") .. "\n", nil, 1))
+    destination:close()
+    assert.equal("1.50 2 0.5 0000", server:ask "select concat_ws(' ', d, i, f, e, y) from t")
+    assert.equal(#lines - 1, #failures)
   end)
 
   it("produces JSON that Python accepts, for every type", function()

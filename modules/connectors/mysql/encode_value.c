@@ -95,7 +95,7 @@ static enum rows_write_result write_integer(
     char digits[NUMBER_INTEGER_TEXT_MAX];
     bool has_fraction = number_scale(text) > 0;
     size_t length = has_fraction ? 0 : number_format_integer(text, digits);
-    if (!length && !rec_is_number(text))
+    if (!length && !has_fraction && !rec_is_number(text))
         return write_text(out, text); /* Let the server report the error. */
     if (length && !is_out_of_range(digits, size)) {
         myco_buf_bytes(out, digits, length);
@@ -134,8 +134,7 @@ static enum rows_write_result write_float32(
     if (text.size < sizeof digits) memcpy(digits, text.data, text.size);
     float value = strtof(digits, &end);
     if (end == digits || *end || !rec_is_number(text)) return write_text(out, text);
-    if (isinf(value) || (value == 0 && strtod(digits, NULL) != 0))
-        return reject_number(reason, text, "is out of range for the column");
+    if (isinf(value)) return reject_number(reason, text, "is out of range for the column");
     return write_text(out, (struct myco_slice){digits, rec_float_write((double)value, digits)});
 }
 
@@ -311,9 +310,10 @@ static enum rows_write_result write_value(struct myco_buf *out, struct rec_batch
     case MY_DATETIME:
     case MY_TIMESTAMP: return write_datetime(out, text, column, reason);
     case MY_YEAR:
-        if (cell->type == REC_INTEGER && text.size == 1 && *(const char *)text.data == '0')
+        if (rec_text_equals(text, cell->type == REC_INTEGER ? "0" : "0000"))
             return write_text(out, myco_str("0000")); /* The string '0' would be the year 2000. */
-        if (!rec_is_all_digits(text) || text.size == 4) return write_text(out, text);
+        if (number_integer_digits(text) == 4 && number_scale(text) <= 0)
+            return write_text(out, text);
         myco_buf_printf(reason, "%.*s is not a four-digit year such as 2026", excerpt_size(text),
             (const char *)text.data);
         return ROWS_REJECTED;

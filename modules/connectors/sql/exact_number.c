@@ -1,6 +1,7 @@
 /* See exact_number.h. */
 #include "connectors/sql/exact_number.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -19,7 +20,10 @@ static bool parse_number(struct parsed_number *number, struct myco_slice text)
 {
     const char *pos = text.data, *end = pos + text.size;
     bool in_fraction = false, has_digits = false;
-    *number = (struct parsed_number){.is_exact = true};
+    int count = 0; /* Includes trailing zeros. */
+    *number = (struct parsed_number){0};
+    while (pos < end && isspace((unsigned char)*pos)) pos++; /* Servers ignore these spaces too. */
+    while (pos < end && isspace((unsigned char)end[-1])) end--;
     if (pos < end && (*pos == '-' || *pos == '+')) number->is_negative = *pos++ == '-';
     for (; pos < end && ((*pos >= '0' && *pos <= '9') || (*pos == '.' && !in_fraction)); pos++) {
         if (*pos == '.') {
@@ -28,12 +32,10 @@ static bool parse_number(struct parsed_number *number, struct myco_slice text)
         }
         has_digits = true;
         number->scale += in_fraction;
-        if (*pos == '0' && !number->digit_count) continue;
-        if (number->digit_count == EXACT_DIGITS_MAX) {
-            number->is_exact = false;
-            continue;
-        }
-        number->digits[number->digit_count++] = *pos;
+        if (*pos == '0' && !count) continue;
+        if (count < EXACT_DIGITS_MAX) number->digits[count] = *pos;
+        count++;
+        if (*pos != '0') number->digit_count = count;
     }
     if (has_digits && pos < end && (*pos == 'e' || *pos == 'E')) {
         char exponent[8] = {0};
@@ -45,12 +47,9 @@ static bool parse_number(struct parsed_number *number, struct myco_slice text)
         if (*parse_end) return false;
         pos = end;
     }
-    while (number->digit_count && number->digits[number->digit_count - 1] == '0') {
-        number->digit_count--;
-        number->scale--;
-    }
-    number->digits[number->digit_count] = '\0';
-    if (!number->digit_count) number->scale = 0;
+    number->is_exact = number->digit_count <= EXACT_DIGITS_MAX;
+    if (number->is_exact) number->digits[number->digit_count] = '\0';
+    number->scale = count ? number->scale - (count - number->digit_count) : 0;
     return has_digits && pos == end;
 }
 
@@ -71,11 +70,16 @@ bool number_fits_float(struct myco_slice text, int bytes)
 {
     struct parsed_number number, reparsed;
     char original[EXACT_DIGITS_MAX + 16] = {0}, printed[EXACT_DIGITS_MAX + 16];
-    if (!parse_number(&number, text) || number.digit_count <= (bytes == 4 ? 6 : 15)) return true;
+    if (!parse_number(&number, text)) return true;
+    bool is_tiny = number.digit_count - number.scale < (bytes == 4 ? -36 : -306);
+    if (number.digit_count <= (bytes == 4 ? 6 : 15) && !is_tiny) return true;
     if (!number.is_exact || text.size >= sizeof original) return false;
     memcpy(original, text.data, text.size);
     double value = bytes == 4 ? (double)strtof(original, NULL) : strtod(original, NULL);
     int printed_size = snprintf(printed, sizeof printed, "%.*e", number.digit_count - 1, value);
+    /* For a power of two, the shortest spelling need not be the closest one of its length. */
+    if (bytes == 4 && strtof(printed, NULL) != (float)value) return true;
+    if (strtod(original, NULL) == value && strtod(printed, NULL) != value) return true;
     return parse_number(&reparsed, (struct myco_slice){printed, (size_t)printed_size}) &&
            strcmp(number.digits, reparsed.digits) == 0 && number.scale == reparsed.scale;
 }

@@ -142,10 +142,41 @@ describe("a SQL source without a polling column (`by`)", function()
     end)
   end
 
-  it("warns if all keys change during a scan, or if `by` changes with each query", function()
+  for _, kind in ipairs { "postgres", "mysql", "sqlite" } do
+    it(("fails if a key in %s changes with a clock that advances during the scan"):format(kind), function()
+      fill(kind, "ticking", "", "n")
+      databases[kind]:ask "create table clock (t int); insert into clock values (0)"
+      for _, step in ipairs { 1, -1 } do
+        local options <const> = { query = "select null as x, ticking.*, t from ticking, clock", key = { "t", "n" } }
+        local function advance() databases[kind]:ask("update clock set t = t + " .. step) end
+        assert.error_matches(function() run(kind, options, nil, advance) end, "the values of t, n change between")
+      end
+    end)
+  end
+
+  it("warns if a scan resumes after a key that no longer exists", function()
+    fill("sqlite", "restarted", "", "n")
+    local options <const> = { query = "select * from restarted", key = { "id" } }
+    local _, position <const> = run("sqlite", options)
+    position.done = nil
+    run("sqlite", options, position)
+    assert.same({}, warnings)
+    databases.sqlite:ask "update restarted set id = -id"
+    run("sqlite", options, position)
+    assert.matches("the values of id change between queries", table.concat(warnings))
+  end)
+
+  it("does not fail if the last rows are replaced during a scan, and other columns than the key change", function()
+    fill("sqlite", "sessions", "", "n")
+    run("sqlite", { query = "select *, random() as age from sessions", key = { "id" } }, nil, function()
+      databases.sqlite:ask "update sessions set id = id + 1000 where n > 3"
+    end)
+  end)
+
+  it("warns if all rows are replaced during a scan, or if `by` changes with each query", function()
     fill("sqlite", "shifting", "", "1")
     run("sqlite", { query = "select * from shifting", key = { "id", "n" } }, nil, function()
-      databases.sqlite:ask "update shifting set id = id + 1"
+      databases.sqlite:ask "delete from shifting; insert into shifting (id, n) values (701, 1), (702, 1), (703, 1)"
     end)
     assert.matches("the values of id, n change between queries", table.concat(warnings))
     run("postgres", { query = "select now() as t, 1 as n", key = { "n" }, by = "t", margin = 0 })
@@ -230,6 +261,6 @@ describe("a SQL source without a polling column (`by`)", function()
     run("postgres", { query = "select * from counted()", key = { "n" } }, nil, function()
       count = databases.postgres:ask "select count(*) from pg_locks where locktype = 'advisory'"
     end)
-    assert.equal("5", count) -- One more evaluation checks the key for NULL.
+    assert.equal("6", count) -- Two more evaluations check the key for NULL and read the first rows.
   end)
 end)

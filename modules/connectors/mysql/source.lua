@@ -155,5 +155,6 @@ return sql_reader.source {
   connection = connection_options, options = OPTIONS, margin_min = LATE_ROW_MARGIN_MIN_S, open_session = open_session,
   prepare = prepare_query, sample = sample_max_and_open_transactions, page = read_page, highest = find_highest_key,
   has_nulls = order_column_has_nulls, key_fields = function(handle) return handle.query.names end,
+  key_sql = function(handle) return handle.query.from, table.concat(handle.query.order, ", ") end,
   rows_with = function(handle, key) return handle.query.from, columns.key_condition(handle.query.order, "=", key) end,
 }

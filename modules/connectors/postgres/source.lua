@@ -198,6 +198,7 @@ local source <const> = sql_reader.source {
   connection = connection_options, options = OPTIONS, open_session = open_session, prepare = prepare_query,
   sample = sample_watermark, page = read_page, highest = find_highest_key, has_nulls = has_null_in_by_column,
   key_fields = function(handle) return handle.names end, shared_key_max = ROWS_MAX,
+  key_sql = function(handle) return handle.rows.from, handle.rows.order end,
   rows_with = function(handle, key)
     return handle.rows.from, paging.key_condition(handle.session, handle.rows.order, "=", key)
   end,

@@ -255,6 +255,7 @@ return sql_reader.source {
   connection = require "connectors.sqlite.connection_options", options = OPTIONS, near = "machine",
   prepare = prepare_query, page = read_page, highest = find_highest_key, has_nulls = has_nulls, poll = poll_read_limit,
   key_fields = function(handle) return handle.query.names end,
+  key_sql = function(handle) return handle.query.from, table.concat(handle.query.order, ", ") end,
   rows_with = function(handle, key) return handle.query.from, key_condition(handle.query, "=", key) end,
   open_session = function(path, options) return sqlite_session.open(path, options.patience, "read") end,
   sample = function(handle) return { largest = handle.largest } end,

@@ -16,7 +16,7 @@ local WRONG_ORDER <const> = "cannot read the rows in the order of %s, because th
   .. "differently than it sorts them: set `key` or `by` to columns of another type, and use --from start"
 local VOLATILE_KEY <const> = "the values of %s change between queries, so rows can be skipped or repeated: do not "
   .. "compute `key` or `by` with a function such as now() or random()"
-local KEY_CHECKS_MAX <const> = 8
+local KEY_CHECKS_MAX <const>, FIRST_ROWS <const> = 8, 3
 
 --- The error for a key column that contains NULL.
 M.NULL_KEY = "some rows have NULL in the column %s: the columns in `key` must not be null"
@@ -38,6 +38,7 @@ M.NO_KEY = "cannot identify rows without a primary key: set `key` to columns tha
 --- and sets `handle.schemas`.
 ---@field sample fun(handle: table, needs_transactions: boolean): table?, string?, string? See watermark.lua.
 ---@field rows_with (fun(handle: table, key: any[]): string, string)? Returns the FROM and WHERE of a key's rows.
+---@field key_sql (fun(handle: table): string, string)? Returns the FROM clause, and the key as a SELECT list.
 ---@field shared_key_max integer? Set if a page with a `stop` has no size limit: how many rows may then share a key.
 ---@field page function This function and the next five are those of myco.workflow.rows.database, with the handle as
 --- their first argument.
@@ -56,6 +57,8 @@ M.NO_KEY = "cannot identify rows without a primary key: set `key` to columns tha
 ---@field session any
 ---@field source myco.workflow.rows
 ---@field is_unique boolean? An index ensures that no two rows have the same key.
+---@field first_rows any[][]? A few rows from the start of a scan, each followed by its key.
+---@field has_read boolean?
 ---@field last_key any[]? The key at which the last page ended.
 ---@field schemas table<string, myco.table_schema>? The types of the columns.
 ---@field is_replica boolean?
@@ -119,9 +122,41 @@ local function has_key(handle, key) return M.exists(handle.session, handle.drive
 
 local function key_problem(handle) return VOLATILE_KEY:format(table.concat(handle.driver.key_fields(handle), ", ")) end
 
+local function read_first_rows(handle)
+  local from <const>, key <const> = handle.driver.key_sql(handle)
+  return handle.session:query(("select *, %s from %s limit %d"):format(key, from, FIRST_ROWS))
+end
+
+-- Returns whether two results of read_first_rows() are the same rows with other keys: every key has changed, and the
+-- columns that have changed in no row tell the rows apart.
+local function have_new_keys(before, after, key_count)
+  if #before < 2 or #before ~= #after then return false end
+  local width, is_changed <const>, seen <const> = 0, {}, {}
+  for column in pairs(before[1]) do width = math.max(width, column) end -- A NULL leaves a hole, but no key is NULL.
+  for i, row in ipairs(before) do
+    local has_new_key = false
+    for column = 1, width do
+      if row[column] ~= after[i][column] then is_changed[column], has_new_key = true, column > width - key_count end
+    end
+    if not has_new_key then return false end
+  end
+  for _, row in ipairs(before) do
+    local identity = ""
+    for column = 1, width do identity = ("%s %q"):format(identity, not is_changed[column] and row[column]) end
+    if seen[identity] then return false end
+    seen[identity] = true
+  end
+  return true
+end
+
 -- Returns the highest key. Fails if every query finds another one, and no longer finds the previous one.
 local function find_stable_highest(handle)
   local previous
+  if not (handle.options.by or handle.is_unique) then
+    local rows <const>, message, code = read_first_rows(handle)
+    if not rows then return nil, message, code end
+    handle.first_rows = rows
+  end
   for _ = 1, KEY_CHECKS_MAX do
     local key <const>, message, code = handle.driver.highest(handle)
     if not key or handle.is_unique or deep_equal(key, previous) then return key, message, code end
@@ -144,6 +179,11 @@ local function is_highest_unread(handle, after, highest)
   local current, message, code = handle.driver.highest(handle)
   local has_moved <const> = current and not handle.is_unique and not deep_equal(current, highest)
   if has_moved and not has_key(handle, highest) and not (after and has_key(handle, after)) then
+    local rows <const>, err, err_code = read_first_rows(handle)
+    if not rows then return nil, err, err_code end
+    if have_new_keys(handle.first_rows or {}, rows, #handle.driver.key_fields(handle)) then
+      return nil, key_problem(handle) .. ", and use --from start", "EINVAL"
+    end
     handle.context.log("warn", key_problem(handle)) -- The rows may also have been replaced.
   end
   if not deep_equal(current, highest) or not after then return deep_equal(current, highest), message, code end
@@ -158,6 +198,10 @@ end
 -- its last key. A scan must reach the highest key.
 local function read_checked_page(handle, after, stop, bound, highest)
   local driver <const>, fields <const> = handle.driver, handle.driver.key_fields(handle)
+  if after and handle.first_rows and not handle.has_read and not has_key(handle, after) then
+    handle.context.log("warn", key_problem(handle)) -- The scan resumes, so the row may also have been deleted.
+  end
+  handle.has_read = true
   local row_count, key, has_more = driver.page(handle, after, stop, bound, highest)
   local ends_early, rows, message, code
   if row_count == 0 and highest and not handle.options.by and after == handle.last_key then

@@ -163,25 +163,31 @@ static void scan_date(struct time_scanner *scan)
     scan_separator_and_digits(scan, "-", 2);
 }
 
+/* Scans the digits after a decimal point, and returns their number without trailing zeros. */
+MYCO_OPTIONAL_RESULT static int scan_fraction(struct time_scanner *scan)
+{
+    int count = 0;
+    for (const char *start = scan->pos; accept_char(scan, "0123456789");)
+        if (scan->pos[-1] != '0') count = (int)(scan->pos - start);
+    return count;
+}
+
 /* Scans a time, and returns its number of fractional digits without trailing zeros. */
 static int scan_time(struct time_scanner *scan)
 {
-    int fraction_digits = 0;
     scan_digits(scan, 2);
     scan_separator_and_digits(scan, ":", 2);
     if (accept_char(scan, ":")) scan_digits(scan, 2);
-    if (!accept_char(scan, ".,")) return 0;
-    const char *fraction_start = scan->pos;
-    scan_digits(scan, 1);
-    while (accept_char(scan, "0123456789")) continue;
-    for (const char *pos = fraction_start; pos < scan->pos; pos++)
-        if (*pos != '0') fraction_digits = (int)(pos - fraction_start) + 1;
-    return fraction_digits;
+    return accept_char(scan, ".,") ? scan_fraction(scan) : 0;
 }
 
 /* Scans an optional time zone, and returns whether there is one other than UTC. */
 static bool scan_zone(struct time_scanner *scan)
 {
+    struct myco_slice rest = {scan->pos, (size_t)(scan->end - scan->pos)};
+    if (rec_text_equals(rest, " UTC")) scan->pos = scan->end;
+    if (rest.size > 1 && scan->pos < scan->end && strchr("+-", scan->pos[1]))
+        accept_char(scan, " ");
     if (accept_char(scan, "Z")) return false;
     const char *zone_start = scan->pos;
     if (!accept_char(scan, "+-")) return false;
@@ -204,6 +210,13 @@ static bool is_common_timestamp(struct myco_slice text)
         if (pattern[i] == '0' ? chars[i] < '0' || chars[i] > '9' : chars[i] != pattern[i])
             return false;
     return true;
+}
+
+static bool reject_inexact(struct myco_slice text, struct myco_buf *reason)
+{
+    myco_buf_printf(reason, "%.*s is more precise than the column can store",
+        text.size < 80 ? (int)text.size : 80, (const char *)text.data);
+    return false;
 }
 
 static bool is_time_storable(
@@ -231,15 +244,103 @@ static bool is_time_storable(
             (const char *)text.data, expected);
         return false;
     }
-    if (fraction_digits > column->type_modifier) {
-        myco_buf_printf(reason, "%.*s is more precise than the column can store", (int)text.size,
-            (const char *)text.data);
-        return false;
-    }
+    if (fraction_digits > column->type_modifier) return reject_inexact(text, reason);
     if (has_zone && column->kind != PG_TIMESTAMP_ZONE) {
         myco_buf_printf(reason, "%.*s has a time zone, which the column cannot store",
             (int)text.size, (const char *)text.data);
         return false;
+    }
+    return true;
+}
+
+/* The server knows many spellings of a zone, so this only looks for a date and at the fraction. */
+static bool is_zoned_time_storable(struct myco_slice text, int precision, struct myco_buf *reason)
+{
+    struct time_scanner scan = {.pos = text.data, .end = (const char *)text.data + text.size};
+    const char *point = memchr(text.data, '.', text.size);
+    scan_date(&scan);
+    bool has_date = !scan.failed;
+    scan = (struct time_scanner){.pos = point ? point + 1 : scan.end, .end = scan.end};
+    if (!has_date && scan_fraction(&scan) <= precision) return true;
+    return reject_inexact(text, reason);
+}
+
+#define DAY_US   INT64_C(86400000000)
+#define MONTH_US (30 * DAY_US)
+#define YEAR_US  (12 * MONTH_US)
+
+/* In microseconds. The last six are the fields of an interval. */
+static const int64_t interval_steps[] = {
+    1, 10, 100, 1000, 10000, 100000, 1000000, 60000000, 3600000000, DAY_US, MONTH_US, YEAR_US};
+enum { STEP_SECOND = 6, STEP_MINUTE, STEP_HOUR, STEP_DAY, STEP_MONTH, STEP_YEAR };
+
+/* Returns the microseconds of the unit that `scan` has reached, or 0 if there is none. */
+static int64_t find_interval_unit(const struct time_scanner *scan)
+{
+    static const struct {
+        const char *prefix;
+        int64_t us;
+    } units[] = {{"mic", 1}, {"u", 1}, {"ms", 1000}, {"millis", 1000}, {"mil", 1000 * YEAR_US},
+        {"mo", MONTH_US}, {"m", 60000000}, {"s", 1000000}, {"h", 3600000000}, {"dec", 10 * YEAR_US},
+        {"d", DAY_US}, {"w", 7 * DAY_US}, {"y", YEAR_US}, {"c", 100 * YEAR_US}};
+    for (size_t i = 0; i < sizeof units / sizeof *units; i++) {
+        const char *pos = scan->pos, *prefix = units[i].prefix;
+        while (*prefix && pos < scan->end && (*pos++ | 0x20) == *prefix) prefix++;
+        if (!*prefix) return units[i].us;
+    }
+    return 0;
+}
+
+/* Returns whether the decimal `number` of `unit` is a multiple of `step`. The server converts no
+ * hours to days and no days to months, and rounds a fraction of a year to months. */
+static bool is_interval_term_exact(struct myco_slice number, int64_t unit, int64_t step)
+{
+    if (unit >= YEAR_US && step < MONTH_US) step = MONTH_US;
+    if ((unit < DAY_US && step >= DAY_US) || (unit < MONTH_US && step >= MONTH_US))
+        return !number_scale(number) && !number_integer_digits(number);
+    const char *pos = number.data, *end = pos + number.size;
+    int64_t whole = 0, fraction = 0;
+    for (; pos < end && *pos != '.'; pos++) whole = (whole * 10 + (*pos - '0') * unit) % step;
+    while (--end > pos) {
+        fraction += (*end - '0') * unit;
+        if (fraction % 10) return false;
+        fraction /= 10;
+    }
+    return (whole + fraction) % step == 0;
+}
+
+/* Checks each number of an interval such as "1 mon 2.5 days", "1-2 3 04:05:06" or "P1MT5M". */
+static bool is_interval_storable(
+    struct myco_slice text, const struct rows_column *column, struct myco_buf *reason)
+{
+    struct time_scanner scan = {.pos = text.data, .end = (const char *)text.data + text.size};
+    int step = column->type_modifier, last_field = step < STEP_SECOND ? STEP_SECOND : step;
+    int field = 0; /* The field that the separator after the previous number implies. */
+    bool is_iso_date = accept_char(&scan, "P");
+    while (scan.pos < scan.end) {
+        const char *start = scan.pos;
+        while (accept_char(&scan, "0123456789")) continue;
+        if (accept_char(&scan, ".")) scan_fraction(&scan);
+        struct myco_slice number = {start, (size_t)(scan.pos - start)};
+        if (!number.size) {
+            if (*scan.pos++ == 'T') is_iso_date = false;
+            continue;
+        }
+        bool is_clock = accept_char(&scan, ":");
+        bool is_date = (!field || field > STEP_DAY) && accept_char(&scan, "-");
+        while (accept_char(&scan, " ")) continue;
+        int64_t unit = field ? 0 : find_interval_unit(&scan);
+        if (unit == interval_steps[STEP_MINUTE] && is_iso_date) unit = MONTH_US;
+        if (!field && (is_clock || is_date)) field = is_clock ? STEP_HOUR : STEP_YEAR;
+        if (field == STEP_MINUTE && memchr(number.data, '.', number.size)) { /* It is mm:ss.f. */
+            if (step == STEP_HOUR) return reject_inexact(text, reason);
+            field = STEP_SECOND;
+        }
+        bool precedes_number = scan.pos < scan.end && strchr("+-0123456789", *scan.pos);
+        if (!unit) unit = interval_steps[field ? field : precedes_number ? STEP_DAY : last_field];
+        if (!is_interval_term_exact(number, unit, interval_steps[step]))
+            return reject_inexact(text, reason);
+        field = is_clock || is_date ? field - 1 : 0;
     }
     return true;
 }
@@ -306,16 +407,92 @@ static enum rows_write_result write_json(struct myco_buf *out, const struct rec_
     return ROWS_WRITTEN;
 }
 
-/* Floats may be rounded, because real[] is used for embeddings. */
-static bool is_element_storable(struct myco_slice text, bool is_number,
-    const struct rows_column *array, struct myco_buf *reason)
+static bool is_storable(struct myco_slice text, bool is_number, const struct rows_column *type,
+    struct myco_buf *reason);
+
+/* Copies a part of a literal without its quotes, escapes and surrounding spaces. Returns the
+ * position of the delimiter that ends it. */
+static const char *unquote_part(
+    const char *pos, const char *end, const char *delimiters, struct myco_buf *part)
 {
-    struct rows_column column = {
-        .kind = array->element_kind, .type_modifier = array->type_modifier};
-    if (column.kind == PG_NUMERIC) return is_number_storable(text, &column, reason);
-    if (column.kind == PG_MONEY) return is_money_storable(text, is_number, &column, reason);
-    if (column.kind >= PG_DATE) return is_time_storable(text, &column, reason);
-    if (column.kind != PG_BYTES || !text.size || text.size % 4) return true;
+    size_t size = part->size = 0;
+    for (bool is_quoted = false; pos < end && (is_quoted || !strchr(delimiters, *pos)); pos++) {
+        bool is_space = !is_quoted && isspace((uint8_t)*pos);
+        if (pos + 1 < end && (*pos == '\\' || (is_quoted && *pos == '"' && pos[1] == '"'))) {
+            pos++;
+        } else if (*pos == '"') {
+            is_quoted = !is_quoted;
+            continue;
+        }
+        if (!is_space || size) myco_buf_u8(part, (uint8_t)*pos);
+        if (!is_space) size = part->size;
+    }
+    part->size = size;
+    return pos;
+}
+
+static bool is_keyword(struct myco_slice text, const char *word)
+{
+    const uint8_t *chars = text.data;
+    size_t size = 0;
+    while (size < text.size && (chars[size] | 0x20) == word[size]) size++;
+    return size == text.size && !word[size];
+}
+
+/* Checks the parts of a literal such as {1,"2"}, [1,2) or (a,,1). The server checks its syntax. */
+static bool are_parts_storable(
+    struct myco_slice text, const struct rows_column *type, struct myco_buf *reason)
+{
+    const char *delimiters = type->kind == PG_ARRAY    ? "{},"
+                             : type->kind == PG_BOUNDS ? "{}[]()<>,"
+                                                       : "(),";
+    const char *pos = text.data, *end = pos + text.size;
+    const char *brace = type->kind == PG_ARRAY && text.size ? memchr(pos, '{', text.size) : NULL;
+    if (brace) pos = brace; /* Skips the dimensions in [0:1]={1,2}. */
+    struct myco_buf storage = {0};
+    bool is_exact = true;
+    for (size_t index = 0; is_exact && pos < end && index < type->part_count; pos += pos < end) {
+        pos = unquote_part(pos, end, delimiters, &storage);
+        struct myco_slice part = myco_buf_unchecked_slice(&storage);
+        if (part.size && !is_keyword(part, "null") && !is_keyword(part, "empty"))
+            is_exact = !storage.failed && is_storable(part, false, &type->parts[index], reason);
+        index += type->kind == PG_COMPOSITE && pos < end && *pos == ',';
+    }
+    myco_buf_free(&storage);
+    return is_exact;
+}
+
+/* Returns whether the server stores `text` unaltered, if it accepts it as a value of `type`. */
+static bool is_storable(
+    struct myco_slice text, bool is_number, const struct rows_column *type, struct myco_buf *reason)
+{
+    size_t limit = (size_t)type->type_modifier;
+    switch ((enum pg_column_kind)type->kind) {
+    case PG_INTEGER:
+    case PG_BYTES:
+    case PG_JSON: return true;
+    case PG_TEXT: return !rows_is_text_too_long(text, limit, reason);
+    case PG_NAME: /* The type "char" also has the spelling \ooo. */
+        if (text.size <= limit || (text.size == 4 && *(const char *)text.data == '\\')) return true;
+        myco_buf_printf(
+            reason, "the value has %zu bytes, but the column allows at most %zu", text.size, limit);
+        return false;
+    case PG_NUMERIC:
+    case PG_FLOAT: return is_number_storable(text, type, reason);
+    case PG_MONEY: return is_money_storable(text, is_number, type, reason);
+    case PG_INTERVAL: return is_interval_storable(text, type, reason);
+    case PG_TIME_ZONE: return is_zoned_time_storable(text, type->type_modifier, reason);
+    case PG_ARRAY:
+    case PG_BOUNDS:
+    case PG_COMPOSITE: return are_parts_storable(text, type, reason);
+    default: return is_time_storable(text, type, reason);
+    }
+}
+
+/* Returns false if a string for a bytea element may be base64. */
+static bool is_plain_bytes(struct myco_slice text, struct myco_buf *reason)
+{
+    if (!text.size || text.size % 4) return true;
     for (const uint8_t *pos = text.data, *end = pos + text.size; pos < end; pos++)
         if (*pos != '=' && rec_base64_digit(*pos) < 0) return true;
     myco_buf_printf(
@@ -344,11 +521,12 @@ static bool write_element(struct myco_buf *out, struct myco_slice json,
     write_escaped(out, myco_buf_unchecked_slice(&quoted));
     myco_buf_u8(out, '"');
     if (plain_text.failed || quoted.failed) out->failed = true;
-    bool is_storable =
-        is_element_storable(myco_buf_unchecked_slice(&plain_text), false, array, reason);
+    struct myco_slice text = myco_buf_unchecked_slice(&plain_text);
+    bool is_exact = array->parts->kind == PG_BYTES ? is_plain_bytes(text, reason)
+                                                   : is_storable(text, false, array->parts, reason);
     myco_buf_free(&plain_text);
     myco_buf_free(&quoted);
-    return is_storable;
+    return is_exact;
 }
 
 /* Converts a JSON list such as ["a",null,[1]] to the array literal {"a",null,{1}}. */
@@ -370,7 +548,7 @@ static enum rows_write_result write_array(struct myco_buf *out, struct myco_slic
         } else if (c == '-' || isdigit(c)) {
             size = strspn((const char *)json + pos, "0123456789+-.eE"); /* The list ends with ]. */
             myco_buf_bytes(out, json + pos, size);
-            if (!is_element_storable(myco_bytes(json + pos, size), true, column, reason))
+            if (!is_storable(myco_bytes(json + pos, size), true, column->parts, reason))
                 return ROWS_REJECTED;
         } else if (!strchr(" \t\r\n", c)) {
             myco_buf_u8(out, c == '[' ? '{' : c == ']' ? '}' : c);
@@ -412,9 +590,6 @@ static enum rows_write_result write_value(struct myco_buf *out, struct rec_batch
     case PG_FLOAT:
         if (!is_number_storable(text, column, reason)) return ROWS_TOO_WIDE;
         break;
-    case PG_MONEY:
-        if (is_money_storable(text, cell->type == REC_DECIMAL, column, reason)) break;
-        return ROWS_REJECTED;
     case PG_DATE:
     case PG_TIME:
     case PG_TIMESTAMP:
@@ -430,16 +605,17 @@ static enum rows_write_result write_value(struct myco_buf *out, struct rec_batch
         rec_write_hex(out, text);
         return ROWS_WRITTEN;
     case PG_JSON: return write_json(out, cell, text, column, reason);
-    case PG_ARRAY:
-        if (cell->type != REC_LIST) break;
-        return write_array(out, text, column, reason);
     default:
-        if (rows_is_text_too_long(text, (size_t)column->type_modifier, reason))
-            return ROWS_TOO_WIDE;
+        if (column->kind == PG_ARRAY && cell->type == REC_LIST)
+            return write_array(out, text, column, reason);
         if (column->is_microseconds && cell->type == REC_INTEGER) {
+            size_t start = out->size;
             myco_buf_printf(out, "%.*s microseconds", (int)text.size, (const char *)text.data);
-            return ROWS_WRITTEN;
+            if (!out->failed) text = myco_bytes(out->data + start, out->size - start);
+            return is_interval_storable(text, column, reason) ? ROWS_WRITTEN : ROWS_REJECTED;
         }
+        if (!is_storable(text, cell->type == REC_DECIMAL, column, reason))
+            return column->kind == PG_TEXT ? ROWS_TOO_WIDE : ROWS_REJECTED;
         if (!column->removes_nul) break;
         write_without_nul(out, text, false);
         return ROWS_WRITTEN;
@@ -448,7 +624,8 @@ static enum rows_write_result write_value(struct myco_buf *out, struct rec_batch
 }
 
 static const char *const kind_names[] = {"text", "integer", "numeric", "float", "money", "bytes",
-    "json", "array", "date", "time", "timestamp", "timestamp_zone", NULL};
+    "json", "name", "interval", "array", "bounds", "composite", "date", "time_zone", "time",
+    "timestamp", "timestamp_zone", NULL};
 
 const struct rows_format pg_rows_format = {.type_name = "mycorrizal.postgres.rows",
     .kinds = kind_names,

@@ -14,9 +14,14 @@ enum pg_column_kind {
     PG_MONEY,   /* `size` is the decimal separator << 8 | decimal places. */
     PG_BYTES,
     PG_JSON,
-    PG_ARRAY,
+    PG_NAME,     /* At most `size` bytes. */
+    PG_INTERVAL, /* `size` is the index in `interval_steps` of the smallest step that it stores. */
+    PG_ARRAY,    /* This and the next two have `parts`. */
+    PG_BOUNDS,   /* A range, a multirange or a geometric shape. */
+    PG_COMPOSITE,
     PG_DATE,
-    PG_TIME,      /* For this and the next two, `size` counts fractional digits. */
+    PG_TIME_ZONE,
+    PG_TIME,      /* From PG_TIME_ZONE on, `size` counts fractional digits. */
     PG_TIMESTAMP, /* Has no time zone. */
     PG_TIMESTAMP_ZONE
 };

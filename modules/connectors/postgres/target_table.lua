@@ -5,13 +5,14 @@ local errors <const> = require "connectors.postgres.errors"
 local schema <const> = require "mycorrizal.connector.schema"
 local sql_destination <const> = require "mycorrizal.connector.sql_destination"
 local table_name <const> = require "connectors.postgres.table_name"
+local type_trees <const> = require "connectors.postgres.type_trees"
 
 local M <const> = {}
 
 ---@class connectors.postgres.column
 ---@field name string
 ---@field kind string How the native module encodes the column's values.
----@field element_kind string? The `kind` of an array's elements.
+---@field parts connectors.postgres.type_tree[]?
 ---@field size integer? The width, length, scale or precision, depending on `kind`.
 ---@field type string The type as format_type() returns it.
 ---@field base string The name of the base type in pg_type if it is built in or citext, such as "int4", or else "".
@@ -43,20 +44,12 @@ local M <const> = {}
 ---@field follows_deletes boolean Its foreign keys delete its rows with their parents, and have no other action.
 ---@field has_triggers boolean The table or one of its partitions has a trigger.
 
--- The encoder's kind and size for each type. Values of all other types are sent as text, which the server parses.
-local ENCODING_BY_TYPE <const> = {
-  int2 = { "integer", 2 }, int4 = { "integer", 4 }, int8 = { "integer", 8 }, numeric = { "numeric" },
-  float4 = { "float", 4 }, float8 = { "float", 8 }, bytea = { "bytes" }, json = { "json" }, jsonb = { "json", 1 },
-  date = { "date" }, time = { "time" }, timestamp = { "timestamp" }, timestamptz = { "timestamp_zone" },
-  money = { "money" }, name = { "text", 63 },
-}
 -- Types for which "" is not a valid value, by pg_type.typcategory (arrays, booleans, composites, dates, shapes, network
 -- addresses, numbers, ranges and intervals), and then by name.
 local CATEGORIES_WITHOUT_EMPTY_VALUE <const> = "[ABCDGINRT]"
 local EMPTY_STRING_RULES <const> = {
   uuid = "reject", macaddr = "reject", macaddr8 = "reject", bit = "reject", json = "missing", jsonb = "missing",
 }
-local FRACTIONAL_TIME_TYPES <const> = { time = true, timestamp = true, timestamptz = true }
 
 local SQL_TYPE_BY_VALUE_TYPE <const> = {
   integer = "bigint", decimal = "numeric", string = "text", boolean = "boolean", bytes = "bytea", uuid = "uuid",
@@ -67,17 +60,8 @@ local NEXT_WIDER_TYPE <const> = {
   float8 = "numeric", varchar = "text", bpchar = "text",
 }
 
-local function size_from_modifier(type, modifier)
-  if type == "numeric" then return modifier < 4 and -1 or modifier - 4 end
-  if FRACTIONAL_TIME_TYPES[type] then return modifier < 0 and 6 or modifier end
-  if type == "varchar" or type == "bpchar" then return modifier < 4 and 0 or modifier - 4 end
-  return type == "money" and modifier or (ENCODING_BY_TYPE[type] or {})[2]
-end
-
 local COLUMNS_SQL <const> = [[
-select a.attname, b.typname, b.typcategory,
-  case when b.typname not in ('money', '_money') then b.modifier else scale(0::money::numeric)
-    + 256 * ascii(case when 1000.5::money::text ~ ',5|1[.]00' then ',' else '.' end) end,
+select a.attname, a.atttypid, a.atttypmod,
   a.attidentity, format_type(a.atttypid, a.atttypmod),
   a.attrelid, exists (select from pg_constraint where confrelid = a.attrelid and conrelid <> a.attrelid),
   (select string_agg(confrelid::text, ' ') from pg_constraint where conrelid = a.attrelid and contype = 'f'),
@@ -92,10 +76,6 @@ select a.attname, b.typname, b.typcategory,
   (select pg_get_expr(adbin, adrelid) from pg_attrdef where adrelid = a.attrelid and adnum = a.attnum),
   col_description(a.attrelid, a.attnum), a.attnotnull and a.attidentity = ''
 from pg_attribute a join pg_type t on t.oid = a.atttypid
-  join lateral (with recursive bases(id, modifier) as (select t.oid, a.atttypmod
-      union all select typbasetype, typtypmod from bases join pg_type on oid = id where typtype = 'd')
-    select case when typnamespace = 'pg_catalog'::regnamespace or typname = 'citext' then typname else '' end
-      as typname, typcategory, modifier from bases join pg_type on oid = id where typtype <> 'd') b on true
 where a.attrelid = to_regclass(%s) and a.attnum > 0 and not a.attisdropped order by a.attnum]]
 
 -- Selects the key columns: those of the replica identity index, which change records use, or else of the primary key.
@@ -135,27 +115,26 @@ function M.find(session, name, keys)
   if not rows then return nil, errors.explain(err) end
   if #rows == 0 then return sql_destination.missing_table(session:execute(TABLE_NAMES_SQL), name) end
   local target = {
-    table = name, sql = sql, columns = {}, keys = {}, staging = "pg_temp.mycorrizal_rows_" .. rows[1][7],
-    only_sql = rows[1][10] == "t" and "only " .. sql or sql,
-    is_referenced = rows[1][8] == "t", id = rows[1][7], parents = {}, origin = described_table.origin(rows[1][11]),
+    table = name, sql = sql, columns = {}, keys = {}, staging = "pg_temp.mycorrizal_rows_" .. rows[1][6],
+    only_sql = rows[1][9] == "t" and "only " .. sql or sql,
+    is_referenced = rows[1][7] == "t", id = rows[1][6], parents = {}, origin = described_table.origin(rows[1][10]),
     generated = {},
   }
-  for id in (rows[1][9] or ""):gmatch("%d+") do table.insert(target.parents, id) end
+  for id in (rows[1][8] or ""):gmatch("%d+") do table.insert(target.parents, id) end
+  local types <const>, reason, err_code = type_trees.read(session, rows)
+  if not types then return nil, reason, err_code end
   local columns_by_name = {}
-  for _, row in ipairs(rows) do
-    local type, modifier = row[2], math.tointeger(tonumber(row[4]))
-    local element <const> = row[3] == "A" and type:sub(2)
+  for i, row in ipairs(rows) do
+    local type <const> = types[i]
     local column <const> = {
-      name = row[1], kind = element and "array" or (ENCODING_BY_TYPE[type] or { "text" })[1],
-      size = size_from_modifier(element or type, modifier), type = row[6], base = type, identity = row[5] == "a",
-      empty = row[3]:find(CATEGORIES_WITHOUT_EMPTY_VALUE) and "reject" or EMPTY_STRING_RULES[type],
-      declared = row[14] or row[6], is_required = row[12] == "t", is_created = target.origin ~= nil,
-      sequence = target.origin and row[3] == "N" and row[15] or nil, is_counter = row[16] == "t",
-      is_identity = row[5] ~= "", default = row[17], not_null = row[19] == "t",
-      element_kind = (ENCODING_BY_TYPE[element] or {})[1],
+      name = row[1], kind = type.kind, size = type.size, parts = type.parts, base = type.name, type = row[5],
+      empty = type.category:find(CATEGORIES_WITHOUT_EMPTY_VALUE) and "reject" or EMPTY_STRING_RULES[type.name],
+      declared = row[13] or row[5], is_required = row[11] == "t", is_created = target.origin ~= nil,
+      sequence = target.origin and type.category == "N" and row[14] or nil, is_counter = row[15] == "t",
+      identity = row[4] == "a", is_identity = row[4] ~= "", default = row[16], not_null = row[18] == "t",
     }
-    if row[13] == "t" then
-      target.generated[row[1]] = { declared = column.declared, expression = row[17], comment = row[18] }
+    if row[12] == "t" then
+      target.generated[row[1]] = { declared = column.declared, expression = row[16], comment = row[17] }
     else
       target.columns[#target.columns + 1], columns_by_name[row[1]] = column, column
     end

@@ -32,6 +32,7 @@ static struct row_encoder *check_encoder(lua_State *L)
 static int close_row_encoder(lua_State *L)
 {
     struct row_encoder *rows = check_encoder(L);
+    for (uint32_t i = 0; i < rows->column_count; i++) rows_free_type(&rows->columns[i].definition);
     myco_free(rows->columns);
     myco_free(rows->cell_of);
     myco_free(rows->sets);
@@ -62,24 +63,18 @@ static bool is_number_kind(const char *kind)
 static void read_column_definition(lua_State *L, struct row_encoder *rows, bool is_inferred)
 {
     static const char *const empty_rules[] = {"keep", "missing", "reject", NULL};
-    const char *const *kinds = rows->format->kinds;
     struct column *column = &rows->columns[rows->column_count++];
     luaL_checktype(L, -1, LUA_TTABLE);
     lua_getfield(L, -1, "name");
     column->name.data = luaL_checklstring(L, -1, &column->name.size);
-    lua_getfield(L, -2, "kind");
-    column->definition.kind = luaL_checkoption(L, -1, kinds[0], kinds);
-    lua_getfield(L, -3, "element_kind");
-    column->definition.element_kind = luaL_checkoption(L, -1, kinds[0], kinds);
-    lua_pop(L, 3);
-    column->definition.type_modifier =
-        (int)myco__opt_integer_field(L, -1, "size", INT_MIN, INT_MAX, 0);
+    lua_pop(L, 1);
+    rows_read_type(L, &column->definition, rows->format->kinds);
     column->definition.is_created_from_source = record_get_boolean(L, -1, "is_created");
     column->definition.removes_nul = record_get_boolean(L, -1, "removes_nul");
     column->is_base64 = record_get_boolean(L, -1, "is_base64");
     column->definition.is_microseconds = record_get_boolean(L, -1, "is_microseconds");
     column->rejects_codes = is_inferred && !column->definition.is_created_from_source &&
-                            is_number_kind(kinds[column->definition.kind]);
+                            is_number_kind(rows->format->kinds[column->definition.kind]);
     column->parses_json = record_get_boolean(L, -1, "parses_json");
     column->is_key = record_get_boolean(L, -1, "key");
     column->key_index = rows->key_count;

@@ -11,8 +11,10 @@
 
 struct rows_column {
     int kind;          /* An index into the format's `kinds`. */
-    int element_kind;  /* The same for an array's elements, to which `type_modifier` applies. */
     int type_modifier; /* A size or precision, whose meaning depends on the format. */
+    /* The types inside this one, such as that of an array's elements. */
+    struct rows_column *parts;
+    size_t part_count;
     /* The table was created from the description of its source table. */
     bool is_created_from_source;
     bool removes_nul;     /* NUL characters are removed from text and JSON. */

@@ -79,6 +79,9 @@ static inline bool rows_has_column(const uint64_t *set, uint32_t column)
     return set[column / 64] >> column % 64 & 1;
 }
 
+/* Reads the table {kind =, size =, parts = {…}} on top of the stack into a zeroed `type`. */
+void rows_read_type(lua_State *L, struct rows_column *type, const char *const *kinds);
+void rows_free_type(struct rows_column *type);
 /* Grows an array so that it can hold one more item. Raises a Lua error if memory runs out. */
 void *rows_grow_array(lua_State *L, void *items, uint32_t count, uint32_t *capacity, size_t size);
 /* Returns the index + 1 of the column with this name, or 0 if there is none. */

@@ -194,6 +194,24 @@ describe("a replica table that is filled through transform steps", function()
     end
   end
 
+  for _, engine in ipairs(ENGINES) do
+    it(("refuses a filter's delete from a %s table that another destination step writes to"):format(engine), function()
+      from.sqlite:ask [[create table items (id integer primary key, n int); insert into items values (1, 7);
+        create table extra (id integer primary key, n int); insert into extra values (2, 1)]]
+      to[engine]:ask "create table items (id integer primary key, n int)"
+      local steps <const> = ([[%s, { "filter", where = "_table == 'extra' and n > 0" },
+        { %q, name = "a", %s, table = "items" },
+        { "filter", name = "rest", after = "source", where = "_table == 'items'" },
+        { %q, name = "b", %s, table = %q }]]):format(source_step("sqlite", "'items', 'extra'"), engine,
+        address(to, engine), engine, address(to, engine), engine == "sqlite" and "Items" or "items")
+      workflow.succeed(to.folder, steps)
+      from.sqlite:ask "insert into extra values (1, 0); update extra set n = -1 where id = 1"
+      local result <const> = workflow.run(to.folder, steps)
+      assert.equal("1\n2", to[engine]:ask "select id from items order by 1")
+      assert.matches("several tables or branches", result.err)
+    end)
+  end
+
   it("receives a filter's delete while another source retries a write that needs a row of the same batch", function()
     local tables <const> = [[create table customers (id int primary key, status text);
       create table orders (id int primary key, customer int)]]

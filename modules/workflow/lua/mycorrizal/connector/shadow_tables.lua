@@ -65,7 +65,10 @@ Shadows.__index = Shadows
 
 ---@param handle myco.sql_writer.handle
 ---@return myco.shadow_tables
-function M.new(handle) return setmetatable({ handle = handle, states = {}, written = {}, is_noted = {} }, Shadows) end
+function M.new(handle)
+  table_aliases.add_writer(handle)
+  return setmetatable({ handle = handle, states = {}, written = {}, is_noted = {} }, Shadows)
+end
 
 --- Drops what is cached, because a transaction has failed.
 function Shadows:forget() self.by_table, self.copy_states, self.written = nil, nil, {} end
@@ -234,7 +237,7 @@ end
 ---@return string? code
 function Shadows:find_other_writer(target)
   local handle <const> = self.handle
-  if (handle.context.edge or handle.context.step) == handle.context.step then return false end
+  if not table_aliases.may_share_tables(handle) then return false end
   local rows <const>, message, code = handle.session:query(
     ("select part from mycorrizal_positions where (part = %s or lower(part) like '%s%s') and not (%s)"):format(
       handle.driver.shadows.quote_text(handle.session, WRITER_PREFIX .. target.table), WRITER_PREFIX,
@@ -249,8 +252,7 @@ end
 
 local function note_writer(self, table_name)
   local handle <const> = self.handle
-  local is_only_edge <const> = (handle.context.edge or handle.context.step) == handle.context.step
-  if is_only_edge or self.is_noted[table_name] then return true end
+  if self.is_noted[table_name] or not table_aliases.may_share_tables(handle) then return true end
   local ok <const>, message, code =
     handle.session:query(handle.driver.positions.note_sql(handle.session, handle.owner, WRITER_PREFIX .. table_name))
   self.is_noted[table_name] = ok and true

@@ -1,8 +1,13 @@
--- Recognizes different names of one SQL table, such as `items`, `Items` and `public.items`.
+-- Recognizes different names of one SQL table, such as `items`, `Items` and `public.items`, and the steps
+-- that may write to it.
 
+local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local table_errors <const> = require "mycorrizal.connector.table_errors"
 
 local M <const> = {}
+
+---@type table<myco.sql_writer.handle, true> The SQL destinations of this thread. Those of one run share their `engine`.
+local writers <const> = setmetatable({}, { __mode = "k" })
 
 local function letters_of(text) return (text:lower():gsub("%W", "")) end
 
@@ -37,6 +42,26 @@ function M.refers_to(handle, target, name)
     target.is_alias[name] = other ~= nil and other.id == target.id
   end
   return target.is_alias[name]
+end
+
+---@param handle myco.sql_writer.handle
+function M.add_writer(handle) writers[handle] = true end
+
+--- Returns whether another path of the workflow, to this step or to one with the same database, may share its tables.
+---@param handle myco.sql_writer.handle
+---@return boolean
+function M.may_share_tables(handle)
+  local context <const>, options <const> = handle.context, handle.options
+  if (context.edge or context.step) ~= context.step then return true end
+  for other in pairs(writers) do
+    local is_apart <const> = options.table and other.options.table
+      and M.normalize(options.table) ~= M.normalize(other.options.table)
+    if other.context.engine == context.engine and other.context.step ~= context.step and not is_apart
+      and deep_equal(other.address, handle.address) then
+      return true
+    end
+  end
+  return false
 end
 
 return M

@@ -76,7 +76,12 @@ local function list_page(request, limit, format_item)
   return { total = #found, offset = params.offset, limit = limit, streams = items }
 end
 
-function M.names(request) return list_page(request, 4 * PAGE_SIZE, function(found) return found.name end) end
+--- Like nats-server, returns null instead of an empty list. The Ruby client relies on that to notice a missing stream.
+function M.names(request)
+  local page <const> = list_page(request, 4 * PAGE_SIZE, function(found) return found.name end)
+  if page.total == 0 then page.streams = 0 / 0 end -- JSON encodes NaN as null.
+  return page
+end
 
 function M.list(request)
   local catalog <const> = request.jetstream.catalog

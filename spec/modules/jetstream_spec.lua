@@ -155,6 +155,7 @@ describe("JetStream", function()
     for _ = 1, 4 do receive(one) end
     assert.equal("last", (get "a"))
     assert.is_true(api(one, "STREAM.DELETE.KV_quick").success)
+    assert.matches('"streams":null', (ask(one, "$JS.API.STREAM.NAMES", '{"subject":"$KV.quick.a"}')))
   end
 
   it("replies the same on its C fast path as in Lua, for a bucket stored as a septum", function()

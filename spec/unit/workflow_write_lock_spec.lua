@@ -10,10 +10,13 @@ describe("the writes of several branches to one database", function()
     step = { side = { options = { tables = true } }, options = { tables = { ["shop.goods"] = "public.Items" } } }
   end)
 
-  local function new_edge(name, makes_deletes)
-    local replica <const> = { is_shared = true, path = { "source", "filter" }, written_tables = {} }
+  local function new_edge(name, makes_deletes, database)
+    local replica <const> = { path = { "source", "filter" }, written_tables = {} }
     function replica.findings() return { { makes_deletes = makes_deletes } } end
-    table.insert(run.edges, { name = name, run = run, step = step, replica = replica })
+    table.insert(run.edges, {
+      name = name, run = run, replica = replica, handle = { address = { database = database or "shop" } },
+      step = database and { side = step.side, options = {} } or step,
+    })
     return run.edges[#run.edges]
   end
 
@@ -49,6 +52,12 @@ describe("the writes of several branches to one database", function()
     local a <const>, b <const> = new_edge("a", true), new_edge "b"
     assert.matches("^%+a%+b", events_of(start_write(a, "delete"), start_write(b, "update", "orders")))
     assert.equal("+a-a+b-b", events_of(start_write(a, "delete"), start_write(b, "update", "shop.goods")))
+  end)
+
+  it("wait for the deletes of another destination step only if it has the same database", function()
+    local a <const>, b <const>, c <const> = new_edge("a", true), new_edge("b", false, "shop"), new_edge("c", false, "x")
+    assert.equal("+a-a+b-b", events_of(start_write(a, "delete"), start_write(b, "update")))
+    assert.matches("^%+a%+c", events_of(start_write(a, "delete"), start_write(c, "update")))
   end)
 
   it("continue after a waiting write is cancelled", function()

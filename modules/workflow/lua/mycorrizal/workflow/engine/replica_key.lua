@@ -13,7 +13,7 @@ local WRONG_DELETE <const> = "a row no longer matches, and its delete could dele
 local LACKS <const> = "the destination's key lacks %s, which is part of the source's key: add that field to the key"
 local HAS_MORE <const> = "the destination's key has %s, which is not part of the source's key: use the source's key"
 local MERGED <const> = "several tables or branches are written to one place: add a field to the key that tells "
-  .. "them apart, or give each its own destination"
+  .. "them apart, or write each to a different place, such as its own table"
 local UNDESCRIBED <const> = "the source does not describe its key, so a row that does not match deletes any row with "
   .. "the same key in the destination. If rows of the source can share that key, extend it, " .. KEEP_ROWS
 local OLD_ROW <const> = "an update changes %s, which is in the destination's key but not in the source's, so the row "

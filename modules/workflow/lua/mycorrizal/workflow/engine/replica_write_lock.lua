@@ -4,6 +4,7 @@
 --
 -- The lock covers one attempt, because a retry may need another edge's rows, for example for a foreign key.
 
+local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local table_aliases <const> = require "mycorrizal.connector.table_aliases"
 local table_mapping <const> = require "mycorrizal.connector.table_mapping"
 local wait_for_wake <const> = require "mycorrizal.util.wait_for_wake"
@@ -12,7 +13,8 @@ local M <const> = {}
 
 --- A request for the lock. Closing it releases the lock, or withdraws the request.
 ---@class myco.workflow.write_lock_request
----@field queue myco.workflow.write_lock_request[] The open requests for the destination, oldest first. One per edge.
+---@field queue myco.workflow.write_lock_request[] The open requests of the run, oldest first. One per edge.
+---@field address any The database, which several destination steps can share.
 ---@field replica myco.workflow.replica_edge
 ---@field batch myco.record.batch
 ---@field deletes_from table<string, true> The tables that may receive a step's deletes.
@@ -21,7 +23,7 @@ local M <const> = {}
 local Request <const> = {}
 Request.__index = Request
 
-local queues_by_step <const> = setmetatable({}, { __mode = "k" })
+local queues_by_run <const> = setmetatable({}, { __mode = "k" })
 
 -- Returns the name by which requests compare a destination table. Two tables may share it, but one never has two.
 local function lock_name(options, source_table)
@@ -44,7 +46,7 @@ end
 
 local function deletes_first_write(deleter, writer)
   for name in pairs(writer.first_writes) do
-    if deleter.deletes_from[name] then return true end
+    if deleter.deletes_from[name] then return deep_equal(deleter.address, writer.address) end
   end
   return false
 end
@@ -78,9 +80,10 @@ function Request:__close()
   end
 end
 
-local function has_transformed_path(edge)
+local function may_conflict(edge)
   for _, other in ipairs(edge.run.edges) do
-    if other.step == edge.step and other.replica and other.replica.path[2] then return true end
+    local is_rival <const> = other ~= edge and other.step.kind == edge.step.kind and other.replica
+    if is_rival and (edge.replica.path[2] or other.replica.path[2]) then return true end
   end
   return false
 end
@@ -92,10 +95,11 @@ end
 ---@return myco.workflow.write_lock_request?
 function M.request(edge, batch, range)
   local replica <const>, step <const> = edge.replica, edge.step
-  if not (replica and replica.is_shared and step.side.options.tables and has_transformed_path(edge)) then return nil end
-  queues_by_step[step] = queues_by_step[step] or {}
+  if not (replica and step.side.options.tables and may_conflict(edge)) then return nil end
+  queues_by_run[edge.run] = queues_by_run[edge.run] or {}
   local request <const> = setmetatable({
-    queue = queues_by_step[step], replica = replica, batch = batch, deletes_from = {}, first_writes = {},
+    queue = queues_by_run[edge.run], address = edge.handle.address, replica = replica, batch = batch,
+    deletes_from = {}, first_writes = {},
   }, Request)
   local with_deletes <const>, new <const> = classify_tables(replica, batch)
   for name in pairs(new) do request.first_writes[lock_name(step.options, name)] = true end

@@ -3,6 +3,7 @@
 
 #include <ctype.h>
 #include <errno.h>
+#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -66,6 +67,17 @@ bool number_overflows_integer(struct myco_slice text, int bytes)
            (long long)((unsigned long long)value << unused_bits) >> unused_bits != value;
 }
 
+/* Returns true if `number` is `value` rounded to its decimal places, in either direction for a tie.
+ * This is much faster than printing `value`, but needs an exact power of ten. */
+static bool is_rounded_from(const struct parsed_number *number, double value)
+{
+    if (number->digit_count > 18 || number->scale < 0 || number->scale > 22) return false;
+    long long digits = strtoll(number->digits, NULL, 10);
+    double high = (double)digits, low = (double)(digits - (long long)high), power = 1;
+    for (int i = 0; i < number->scale; i++) power *= 10;
+    return fabs(fma(fabs(value), power, -high) - low) <= 0.5;
+}
+
 bool number_fits_float(struct myco_slice text, int bytes)
 {
     struct parsed_number number, reparsed;
@@ -76,6 +88,7 @@ bool number_fits_float(struct myco_slice text, int bytes)
     if (!number.is_exact || text.size >= sizeof original) return false;
     memcpy(original, text.data, text.size);
     double value = bytes == 4 ? (double)strtof(original, NULL) : strtod(original, NULL);
+    if (is_rounded_from(&number, value)) return true;
     int printed_size = snprintf(printed, sizeof printed, "%.*e", number.digit_count - 1, value);
     /* For a power of two, the shortest spelling need not be the closest one of its length. */
     if (bytes == 4 && strtof(printed, NULL) != (float)value) return true;

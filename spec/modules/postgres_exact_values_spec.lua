@@ -130,6 +130,19 @@ describe("the postgres destination", function()
     check_strings("datemultirange", { "{[2026-01-01,2026-02-01), empty}", "{}" }, { "{[2026-01-01,),[01/02/03,)}" })
   end)
 
+  it("accepts other exact spellings of dates and times inside a value", function()
+    check_strings("tstzrange", { '["1900-01-01 00:19:32+00:19:32",Infinity)', '["0044-03-15 10:00-04:56:02 BC",)' }, {})
+    check_strings("daterange", { "[2026-01-01 00:00:00,2026-02-01T00:00:00.000)" }, { "[2026-01-01 00:00:01,)" })
+    check_strings("tsrange", {}, { '["1900-01-01 00:00:00+00:00:32",)' })
+  end)
+
+  it("accepts both spellings of a float that lies halfway between them", function()
+    for _, type in ipairs { "real[]", "float8[]" } do
+      check_strings(type, { "{1.0000076293945312,-1.0000076293945313}" },
+        { "{1.00000762939453126}", "{1.0000000000000001}" })
+    end
+  end)
+
   it("checks numbers that have spaces around them or very many digits", function()
     check_strings("numeric(70,2)", { " 1.5 ", "1." .. ("0"):rep(70) }, { " 1.005", "1.005 ", ("9"):rep(65) .. ".005" })
   end)

@@ -192,8 +192,8 @@ static bool scan_zone(struct time_scanner *scan)
     const char *zone_start = scan->pos;
     if (!accept_char(scan, "+-")) return false;
     scan_digits(scan, 2);
-    if (scan->pos < scan->end && *scan->pos != ' ') {
-        accept_char(scan, ":");
+    for (int i = 0; i < 2 && scan->pos < scan->end && *scan->pos != ' '; i++) {
+        if (!accept_char(scan, ":") && i > 0) break; /* An old offset has seconds: +00:19:32. */
         scan_digits(scan, 2);
     }
     while (zone_start < scan->pos && strchr("+-0:", *zone_start)) zone_start++;
@@ -219,6 +219,14 @@ static bool reject_inexact(struct myco_slice text, struct myco_buf *reason)
     return false;
 }
 
+static bool is_keyword(struct myco_slice text, const char *word)
+{
+    const uint8_t *chars = text.data;
+    size_t size = 0;
+    while (size < text.size && (chars[size] | 0x20) == word[size]) size++;
+    return size == text.size && !word[size];
+}
+
 static bool is_time_storable(
     struct myco_slice text, const struct rows_column *column, struct myco_buf *reason)
 {
@@ -226,12 +234,13 @@ static bool is_time_storable(
     struct time_scanner scan = {.pos = text.data, .end = (const char *)text.data + text.size};
     int fraction_digits = 0;
     bool has_zone = false;
-    if (column->kind != PG_TIME &&
-        (rec_text_equals(text, "infinity") || rec_text_equals(text, "-infinity")))
+    if (column->kind != PG_TIME && (is_keyword(text, "infinity") || is_keyword(text, "-infinity")))
         return true;
     if (column->kind != PG_TIME) scan_date(&scan);
     if (column->kind == PG_TIME || (column->kind != PG_DATE && accept_char(&scan, "T ")))
         fraction_digits = scan_time(&scan);
+    if (column->kind == PG_DATE && scan.end - scan.pos > 3 && accept_char(&scan, "T "))
+        while (accept_char(&scan, "0:.")) continue; /* A date loses nothing of midnight. */
     if (column->kind != PG_DATE) has_zone = scan_zone(&scan);
     if (column->kind != PG_TIME && scan.end - scan.pos == 3 && memcmp(scan.pos, " BC", 3) == 0)
         scan.pos = scan.end;
@@ -429,14 +438,6 @@ static const char *unquote_part(
     }
     part->size = size;
     return pos;
-}
-
-static bool is_keyword(struct myco_slice text, const char *word)
-{
-    const uint8_t *chars = text.data;
-    size_t size = 0;
-    while (size < text.size && (chars[size] | 0x20) == word[size]) size++;
-    return size == text.size && !word[size];
 }
 
 /* Checks the parts of a literal such as {1,"2"}, [1,2) or (a,,1). The server checks its syntax. */

@@ -173,8 +173,8 @@ static void on_complete(S3Status status, const S3ErrorDetails *details, void *da
 
 static S3Status on_properties(const S3ResponseProperties *properties, void *data)
 {
-    (void)properties, (void)data;
-    return S3StatusOK;
+    bool is_unconfirmed = ((struct libs3_task *)data)->operation == PUT && properties->eTag == NULL;
+    return is_unconfirmed ? S3StatusErrorUnknown : S3StatusOK;
 }
 
 static int supply_upload_bytes(int size, char *buffer, void *data)

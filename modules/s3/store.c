@@ -274,7 +274,7 @@ static void on_downloaded(
         list_page(task);
     } else if (status != 0) {
         finish_task(task, status, message, NULL);
-    } else if (http->status == 200 && myco__s3_is_web_page(http) &&
+    } else if (http->status == 200 && myco__s3_is_proxy_page(http) &&
                http->header(http, "x-amz-meta-myco-sha256") == NULL) {
         finish_task(task, MYCO_EUNAVAILABLE, S3_FOREIGN_RESPONSE, NULL);
     } else if (task->is_whole_object && !has_valid_checksum(http)) {

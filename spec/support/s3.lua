@@ -34,6 +34,7 @@ local UNABLE_ANSWER <const> = xml_answer("501 Not Implemented",
   "<Error><Code>NotImplemented</Code><Message>A header is not implemented.</Message></Error>")
 local DENIED_ANSWER <const> = xml_answer("403 Forbidden",
   "<Error><Code>AccessDenied</Code><Message>Access Denied</Message></Error>")
+local STORED_ANSWER <const> = 'HTTP/1.1 200 OK\r\nETag: "1"\r\nContent-Length: 0\r\nConnection: close\r\n\r\n'
 local ANSWERS <const> = { busy = BUSY_ANSWER, unable = UNABLE_ANSWER, denied = DENIED_ANSWER }
 
 --- Reads one request: its headers with the empty line, and its body. `pace(head)` may wait before each piece.
@@ -94,7 +95,7 @@ local function serve(self, client)
   self.slowest_ms = math.max(self.slowest_ms, uv.now() - began)
   if fault == "slow" then task.sleep("500ms") end
   local answer = ANSWERS[fault] or forward(self, head, body)
-  if fault == "overwrites" and answer:match("^HTTP/1.1 412") then answer = xml_answer("200 OK", "") end
+  if fault == "overwrites" and answer:match("^HTTP/1.1 412") then answer = STORED_ANSWER end
   if fault == "damaged" then
     local damaged = damage(head, answer)
     if damaged then answer = damaged else fault = nil end

@@ -16,6 +16,7 @@ enum { ANSWERS_MAX = 64 };
 struct script {
     int status, error;
     const char *body, *date, *hash, *etag;
+    bool lacks_etag;
 };
 
 struct fake {
@@ -45,7 +46,8 @@ static const char *fake_header(const struct myco_http_response *answer, const ch
 {
     const struct pending *pending = MYCO_CONTAINER(answer, struct pending, answer);
     if (strcmp(name, "Date") == 0) return pending->script->date;
-    if (strcmp(name, "ETag") == 0) return pending->script->etag;
+    if (strcmp(name, "ETag") == 0 && !pending->script->lacks_etag)
+        return pending->script->etag != NULL ? pending->script->etag : "\"0\"";
     if (strcmp(name, "x-amz-meta-myco-sha256") == 0) return pending->script->hash;
     return NULL;
 }
@@ -246,6 +248,10 @@ static void behind_proxy(struct conformance *run, struct fake *fake)
         "a web page with status 200 does not confirm a put");
     is_int(conformance_put(run, &answer, "k", myco_str("v"), 0), MYCO_EUNAVAILABLE,
         "a text without an ETag does not confirm a put");
+    is_int(conformance_put(run, &answer, "k", myco_str("v"), 0), MYCO_EUNAVAILABLE,
+        "an empty response without an ETag does not confirm a put");
+    is_int(conformance_get(run, &answer, "k", 0, 0), MYCO_EUNAVAILABLE,
+        "an empty response without an ETag is not the object");
     is_int(fake->said, fake->script_count, "only a bare 404 causes a listing");
     conformance_reset(&answer);
 }
@@ -598,7 +604,8 @@ int main(void)
     static const struct script proxy_script[] = {{404}, {404, .body = "404 page not found"}, {404},
         {200, .body = LISTING("p/k")}, {404}, {200, .body = LISTING("p/k2")},
         {404, .body = ERROR("NoSuchKey")}, {200, .body = "\n<!DOCTYPE HTML>"},
-        {200, .body = "<html>", .etag = "\"1\""}, {200, .body = "OK"}};
+        {200, .body = "<html>", .etag = "\"1\""}, {200, .body = "OK", .lacks_etag = true},
+        {200, .lacks_etag = true}, {200, .lacks_etag = true}};
     WITH(proxy_script, behind_proxy);
     WITH(whole_script, range_ignored);
     WITH(busy_script, busy);

@@ -28,8 +28,9 @@ function M.failed_record_key(workflow, range, row, edge)
   if (range.from.change or 0) > 0 then repeat_suffix = ("_%012d"):format(range.from.change) end
   for _, digit in ipairs(range.from.steps or {}) do repeat_suffix = ("%s_%012d"):format(repeat_suffix, digit) end
   if range.to.report then repeat_suffix = ("_%06d"):format(range.to.report) end -- This batch consumed no input.
-  return ("%s/%s/%016d%s/%06d%s"):format(workflow, partition, range.from.offset or 0, repeat_suffix, row,
-    edge and "/" .. edge or "")
+  -- In a file's first batch, `from` is the end of the previous file, and a later batch may start at the same offset.
+  local offset <const> = range.from.turn ~= range.to.turn and range.to.offset ~= 0 and 0 or range.from.offset or 0
+  return ("%s/%s/%016d%s/%06d%s"):format(workflow, partition, offset, repeat_suffix, row, edge and "/" .. edge or "")
 end
 
 -- Returns a timestamp that increases even if the clock goes back, because failed records are replayed in time order.

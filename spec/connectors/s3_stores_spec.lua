@@ -8,6 +8,7 @@ local dead_letter_queue <const> = require "mycorrizal.workflow.failures.dead_let
 local destination <const> = require "connectors.s3.destination"
 local ranged_reads <const> = require "connectors.s3.ranged_reads"
 local record <const> = require "mycorrizal.record"
+local s3_client <const> = require "connectors.s3.client"
 local source <const> = require "connectors.s3.source"
 local upload <const> = require "connectors.s3.upload"
 
@@ -95,6 +96,81 @@ describe("an object in an S3-compatible store", function()
     ranged_reads.UNRANGED_BYTES_MAX = 1 << 20
     assert.matches("does not serve a.jsonl in ranges", (select(2, read { text = lines(LARGE), quirk = "unranged" })))
     assert.equal(LARGE, (read { text = lines(LARGE), quirk = "transcoded", gzip = true }))
+  end)
+
+  it("is requested again if a proxy responds with status 200 and an empty body or a web page", function()
+    for _, page in ipairs { "", "<!DOCTYPE html>", "\n<html>maintenance</html>" } do
+      assert.same({ 1, "", "" }, { read({ text = lines(1), quirk = "proxy", page = page }, function(_, code)
+        assert.equal("EUNAVAILABLE", code)
+        mock.set { objects = { ["a.jsonl"] = { text = lines(1) }, ["b.jsonl"] = { text = '{"id":0}\n' } } }
+      end) })
+    end
+  end)
+
+  -- Reads the objects with these one-letter names. Returns each batch's position, number of records and failures.
+  local function read_batches(names, start, stops)
+    local objects <const>, batches <const> = {}, {}
+    for name in names:gmatch "." do objects[name] = { text = ('{"object":"%s"}\n'):format(name):rep(3) } end
+    mock.set { objects = objects }
+    local handle <const> = assert(source.open({
+      url = "s3://b?endpoint=" .. mock.url, access_key = "key", secret_key = "secret", every = 0, late = 86400,
+      record_max = 1 << 20,
+    }, {
+      engine = record.engine(), once = true, base = ".", positions = { objects = start }, stops = { objects = stops },
+      batch_size = #'{"object":"a"}\n', log = function() end,
+    }))
+    local _ <close> = setmetatable({}, { __close = function() source.close(handle) end })
+    while true do
+      local batch <const>, message <const>, to <const> = source.read(handle)
+      if not batch then return batches, assert.is_nil(message) end
+      batches[#batches + 1] = { to = to, objects = table.concat(batch:column "object"), failures = batch:failures() }
+    end
+  end
+
+  it("reaches the destinations that are ahead, even if objects that they had received were deleted", function()
+    local original <const> = read_batches "abc"
+    for _, remaining in ipairs { "", "a", "b", "c", "ab", "ac", "bc", "abc" } do
+      for _, indexes in ipairs { { 9 }, { 8 }, { 5, 9 }, { 6, 7 }, { 8, 7 } } do
+        local stops <const> = {}
+        for i, index in ipairs(indexes) do stops[i] = original[index].to end
+        local batches <const> = read_batches(remaining .. "x", original[3].to, stops)
+        for i, stop in ipairs(stops) do
+          local expected, received, has_reached, has_failure = "", "", false, false
+          for _, batch in ipairs(batches) do -- A destination skips each batch up to the one that reaches its position.
+            received = has_reached and received .. batch.objects or received
+            has_failure = has_failure or has_reached and batch.failures[1] ~= nil
+            has_reached = has_reached or not source.before(batch.to, stop)
+          end
+          for later = indexes[i] + 1, #original do
+            expected = expected .. (remaining:match(original[later].objects) or "")
+          end
+          assert.equal(expected .. "xxx", received)
+          assert(has_failure or not stop.key or remaining:find(stop.key), "the rest of an object is lost silently")
+        end
+      end
+    end
+  end)
+
+  it("has a different key for the failed records of each batch, whatever the size of the previous object", function()
+    local function key_of(from, to)
+      return dead_letter_queue.failed_record_key("w", { source = "s", part = "objects", from = from, to = to }, 1)
+    end
+    local first_end <const> = { turn = 2, offset = 64 }
+    assert(key_of({ turn = 1, offset = 64 }, first_end) < key_of(first_end, { turn = 2, offset = 128 }))
+  end)
+
+  it("is not confirmed by a proxy's web page at the start or the end of a multipart upload", function()
+    local client <close> = assert(s3_client.open({ url = "s3://b?endpoint=" .. mock.url, bucket = "b" },
+      { access_key = "key", secret_key = "secret" }, error))
+    function client.start_request(_, request, callback)
+      local is_start <const> = request.key == "end" and request.query and request.query[1] == "uploads"
+      callback { etag = "1", checksum = "", body = is_start and "<R><UploadId>1</UploadId></R>" or "<html></html>" }
+    end
+    for _, key in ipairs { "start", "end" } do
+      local object <const> = upload.new(client, key)
+      object:add(("x"):rep(6 << 20))
+      assert.equal("EUNAVAILABLE", (select(3, object:finish())))
+    end
   end)
 
   it("becomes a failed record if it is new, but older than the objects that the source has forgotten", function()

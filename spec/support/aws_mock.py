@@ -103,6 +103,8 @@ class Handler(BaseHTTPRequestHandler):
             if first == 0:  # Otherwise a request for an earlier range may still arrive.
                 state["objects"].pop(key, None)
             return self.reply(404, error("NoSuchKey") if quirk == "deleted" else "")
+        if quirk == "proxy":
+            return self.reply(200, item["page"])
         if quirk == "archived":
             return self.reply(403, error("InvalidObjectState"))
         if "overwritten" in quirk:

@@ -158,14 +158,8 @@ end
 --- Returns the named elements of an XML response, as a list of alternating names and texts.
 ---@param response { body: string }
 ---@param ... string names
----@return string[]?
----@return string? message
----@return string? code
-function Client:parse_xml_elements(response, ...)
-  local xml_elements = self.library.elements(response.body, ...)
-  if not xml_elements then return nil, "cannot parse the object store's response", "EPROTO" end
-  return xml_elements
-end
+---@return string[]? elements nil if the document is incomplete
+function Client:parse_xml_elements(response, ...) return self.library.elements(response.body, ...) end
 
 -- Converts "2009-10-12T17:50:30.123Z" to milliseconds since 1970, with Howard Hinnant's days_from_civil() algorithm.
 local function parse_time_ms(text)
@@ -187,7 +181,7 @@ end
 ---@field modified integer in milliseconds since 1970, by the store's clock
 ---@field class string? the storage class
 ---@field index integer? the object's index in the read queue
----@field order number? the object's primary sort key in that queue
+---@field order number? its primary sort key there; infinite if a destination is ahead, but lacks the object
 ---@field turn integer? the object's sequence number, if it was read before a restart and a destination already has it
 
 local LISTING_FIELD_SETTERS <const> = {
@@ -213,11 +207,10 @@ function Client:list_objects(prefix, token)
   if token then query = { "continuation-token", token, table.unpack(query) } end
   local response, message, code = self:request { method = "GET", query = query, size = LISTING_MAX_BYTES }
   if not response then return nil, message, code end
-  local xml_elements
-  xml_elements, message, code = self:parse_xml_elements(
+  local xml_elements <const> = self:parse_xml_elements(
     response, "Key", "LastModified", "ETag", "Size", "StorageClass", "IsTruncated", "NextContinuationToken",
     "EncodingType", "ListBucketResult")
-  if not xml_elements then return nil, message, code end
+  if not xml_elements then return nil, "cannot parse the object store's response", "EPROTO" end
   local objects, page_fields = {}, {}
   for i = 1, #xml_elements, 2 do
     local name, text = xml_elements[i], xml_elements[i + 1]

@@ -139,8 +139,6 @@ function ObjectFinder:refill_queue()
   for i, object in ipairs(candidates) do
     object.index, self.bytes = i, self.bytes + object.size
   end
-  -- Objects delivered before the restart are replayed first. Once none is queued, return to the normal order.
-  if not candidates[1] or not candidates[1].turn and candidates[1].order > 0 then self.replay_order = nil end
   return true
 end
 

@@ -128,6 +128,10 @@ local function download_whole(self, object)
     return nil, ("the store does not serve %s in ranges, and it is larger than %d bytes: split the object, or remove "
       .. "its Content-Encoding"):format(object.key, M.UNRANGED_BYTES_MAX), "ECORRUPT"
   end
+  local start <const> = response.body:sub(1, 64):lower()
+  if not response.etag and (start == "" or start:find "^%s*<html" or start:find "^%s*<!doctype") then
+    return nil, object.key .. ": the response is not from the object store: check the endpoint", "EUNAVAILABLE"
+  end
   if self.current.etag and #response.body ~= object.size then return overwritten(object) end
   self.current.content, object.size = response.body, #response.body
   return true

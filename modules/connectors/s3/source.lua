@@ -39,23 +39,29 @@ local WORKBOOK_FORMAT <const> = { format = "jsonl", encoding = "utf-8" } -- The 
 ---@field private offset integer The offset in that object up to which records have been delivered.
 ---@field private lines integer The number of lines before that offset.
 ---@field private position table? The position after the latest batch.
+---@field private stop table? The nearest later position that a destination has stored.
+---@field private prefix string
 ---@field private pending string? Bytes that have been read, but not yet added to the batch.
 ---@field private listed_ms number When the bucket was last listed.
 ---@field private last_key string? The key of the object that was read last.
-
-local function furthest_position(stops)
-  local furthest_stop
-  for _, stop in ipairs(stops or {}) do
-    if stop.turn and (not furthest_stop or M.before(furthest_stop, stop)) then furthest_stop = stop end
-  end
-  return furthest_stop
-end
 
 local function start_object(self, object, position)
   self.object, self.content = object, content.new(object, self.prefetcher, self.options, self.context.log)
   self.turn = position and position.turn or object.turn or self.turn + 1
   self.offset, self.lines = position and position.offset or 0, position and position.lines or 0
   self.found, self.parser, self.pending = position and position.found, nil, nil
+end
+
+-- Continues at a position. The objects up to the next position that a destination has stored are read first.
+local function resume_at(self, position)
+  self.position, self.turn, self.listed_ms, self.stop = position, position and position.turn or 0, -math.huge, nil
+  self.finder = discovery.new(self.client, self.prefix, self.options, position, self.context.log)
+  for _, stop in ipairs(self.context.stops[PARTITION_NAME] or {}) do
+    local is_ahead <const> = stop.turn and (not position or M.before(position, stop))
+    if is_ahead and (not self.stop or M.before(stop, self.stop)) then self.stop = stop end
+  end
+  if self.stop then self.finder:queue_redeliveries(self.stop) end
+  if position and position.key then start_object(self, position, position) end
 end
 
 function M.open(options, context)
@@ -74,16 +80,13 @@ function M.open(options, context)
   local client
   client, message, code = s3_client.open(bucket_address, options, context.log)
   if not client then return nil, message, code end
-  local position, stop = context.positions[PARTITION_NAME], furthest_position(context.stops[PARTITION_NAME])
   local self = {
-    options = options, context = context, client = client, format_options = format_options, position = position,
-    batch = context.engine:batch(), turn = position and position.turn or 0, listed_ms = -math.huge, cast = cast_steps,
-    finder = discovery.new(client, options.prefix or bucket_address.prefix, options, position, context.log),
+    options = options, context = context, client = client, format_options = format_options, cast = cast_steps,
+    batch = context.engine:batch(), prefix = options.prefix or bucket_address.prefix,
   }
   self.prefetcher = ranged_reads.new(client, function(object) return self.finder:object_after(object) end)
-  if stop and (not position or M.before(position, stop)) then self.finder:queue_redeliveries(stop) end
-  if position and position.key then start_object(self, position, position) end
-  self.is_skipping = context.start == "now" and not position
+  resume_at(self, context.positions[PARTITION_NAME])
+  self.is_skipping = context.start == "now" and not self.position
   return self
 end
 
@@ -267,20 +270,11 @@ local function report_missed_objects(self)
   return batch, PARTITION_NAME, self.position
 end
 
--- Starts the next object, unless one is being read or a report is due. Returns false at the end of a --once run.
-local function ensure_current_object(self)
-  while not self.object and not self.finder.missed do
-    local object = self.finder:pop_object()
-    if object then
-      start_object(self, object)
-    elseif self.context.once and self.listed_ms > 0 and not self.finder:has_more() then
-      return false
-    else
-      local ok, message, code = list_bucket_when_due(self)
-      if not ok then return nil, message, code end
-    end
-  end
-  return true
+-- A destination skips all batches up to its position, so one must end there even if its object no longer exists.
+local function skip_to_stop(self)
+  self.context.log("warn", "objects were deleted or overwritten before all destinations had received them")
+  resume_at(self, self.stop)
+  return self.context.engine:rows {}, PARTITION_NAME, self.position
 end
 
 -- Skips the existing objects (--from now), and returns an empty batch whose position records that.
@@ -288,20 +282,31 @@ local function skip_existing_objects(self)
   local ok, message, code = self.finder:skip_existing()
   if not ok then return nil, message, code end
   self.is_skipping, self.listed_ms, self.offset, self.lines = false, loop.now_ms(), 0, 0
-  self.batch:seek(0, 0)
-  return self.batch, PARTITION_NAME, current_position(self)
+  return self.context.engine:rows {}, PARTITION_NAME, current_position(self)
 end
 
 function M.read(self)
   if self.is_skipping then return skip_existing_objects(self) end
   while true do
-    local has_object, message, code = ensure_current_object(self)
-    if not has_object then return nil, message, code end
-    if not self.object then return report_missed_objects(self) end
-    local batch
-    batch, message, code = read_object(self)
-    if batch then return batch, PARTITION_NAME, current_position(self) end
-    if message then return nil, message, code end
+    while self.object do
+      local batch <const>, message, code = read_object(self)
+      if batch then return batch, PARTITION_NAME, current_position(self) end
+      if message then return nil, message, code end
+    end
+    if self.finder.missed then return report_missed_objects(self) end
+    local object <const> = self.finder:pop_object()
+    local is_at_end <const> = not object and self.listed_ms > 0 and not self.finder:has_more()
+    if self.stop and (is_at_end or object and object.order == math.huge) then
+      if not self.position or M.before(self.position, self.stop) then return skip_to_stop(self) end
+      resume_at(self, self.position)
+    elseif object then
+      start_object(self, object)
+    elseif is_at_end and self.context.once then
+      return nil
+    else
+      local ok <const>, message, code = list_bucket_when_due(self)
+      if not ok then return nil, message, code end
+    end
   end
 end
 

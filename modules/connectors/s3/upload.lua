@@ -69,6 +69,8 @@ local function wait_for_parts(self, in_flight_max)
   return true
 end
 
+local function element_text(self, response, name) return (self.client:parse_xml_elements(response, name) or {})[2] end
+
 local function begin_upload(self)
   if self.upload_id then return true end
   local response, message, code = self.client:request {
@@ -76,10 +78,8 @@ local function begin_upload(self)
     headers = { "x-amz-checksum-algorithm", "SHA256", UPLOAD_MARKER_HEADER, self.mark },
   }
   if not response then return nil, message, code end
-  local xml_elements
-  xml_elements, message, code = self.client:parse_xml_elements(response, "UploadId")
-  if not xml_elements then return nil, message, code end
-  self.upload_id = xml_elements[2]
+  self.upload_id = element_text(self, response, "UploadId")
+  if not self.upload_id then return nil, self.key .. ": the object store did not start the upload", "EUNAVAILABLE" end
   return true
 end
 
@@ -148,7 +148,7 @@ local function complete_upload(self)
     method = "POST", key = self.key, query = { "uploadId", self.upload_id },
     body = ("<CompleteMultipartUpload>%s</CompleteMultipartUpload>"):format(table.concat(xml_parts)),
   }
-  if response and self.client:parse_xml_elements(response, "ETag") then return true end
+  if response and element_text(self, response, "ETag") then return true end
   -- An earlier attempt may have succeeded although its response was lost. If so, the object exists.
   if M.object_exists(self.client, self.key, self.mark) then return true end
   if store_code ~= "NoSuchUpload" then

@@ -137,6 +137,14 @@ describe("the journald source", function()
     assert.matches("^warn: the journal no longer contains", reader.said[1])
   end)
 
+  it("warns if the journal deletes entries while the source is behind", function()
+    journal:write_numbered(1, 2)
+    local reader <const> = new_reader():open { once = true }:until_count(2)
+    assert(uv.fs_unlink(journal:rotate()))
+    reader:to_end()
+    assert.matches("^warn: the journal no longer contains", reader.said[1])
+  end)
+
   it("returns an empty batch that ends at a destination's checkpoint, "
     .. "even if the journal entry there was deleted", function()
     journal:write_numbered(1, 2)

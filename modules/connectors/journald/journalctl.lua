@@ -115,31 +115,13 @@ function Journalctl:read(timeout_ms)
 end
 
 --- Runs journalctl for a single entry, and returns its cursor, or false if there is no entry.
----@param ... string? arguments that select the entry (default: the last one)
+---@param ... string arguments for journalctl, whose first entry is used
 ---@return string|false|nil
 ---@return string? message
 ---@return string? code
-function Journalctl:find_cursor(...)
+function Journalctl:first_cursor(...)
   local _ <close> = setmetatable({}, { __close = function() self:stop() end })
-  local is_started <const>, start_error, start_code = self:start { "--lines=1", "--output-fields=PRIORITY", ... }
-  if not is_started then return nil, start_error, start_code end
-  local cursor
-  while true do
-    local new_entries <const>, message, code = self:read()
-    if message then return nil, message, code end
-    if not new_entries then return cursor or false end
-    cursor = cursor or new_entries[1] and new_entries[1].cursor
-  end
-end
-
---- Returns the cursor of the first entry that matches a filter, or false if there is none.
----@param match string
----@return string|false|nil
----@return string? message
----@return string? code
-function Journalctl:first_cursor(match)
-  local _ <close> = setmetatable({}, { __close = function() self:stop() end })
-  local is_started <const>, start_error, start_code = self:start { "--output-fields=PRIORITY", match }
+  local is_started <const>, start_error, start_code = self:start { "--output-fields=PRIORITY", ... }
   if not is_started then return nil, start_error, start_code end
   while true do
     local new_entries <const>, message, code = self:read()

@@ -17,6 +17,7 @@ local M <const> = {}
 local PARTITION_NAME <const> = "journal"
 local POLL_INTERVAL <const> = "500ms" -- journalctl is rerun this often until an entry gives a cursor for --follow
 local BOOT_CHECK_INTERVAL_MS <const> = 10000 -- how often a `directory` is checked for new boots and unreadable files
+local LATE_MS <const> = 2000 -- While entries are read this late, the source checks for deletions at this interval.
 local BATCH_BYTES_MAX <const> = 256 << 20
 
 ---@class connectors.journald.source
@@ -26,6 +27,7 @@ local BATCH_BYTES_MAX <const> = 256 << 20
 ---@field boots string? the system boots that have been checked for skipped entries (see boots.lua)
 ---@field check_every_ms integer? nil for the machine's own journal, which gets no new boot while the source runs
 ---@field check_at_ms number when the boots are checked next
+---@field late { cursor: string, due_ms: number }? the first entry that was read late since the last check
 ---@field filters string[]
 ---@field position { cursor: string?, offset: integer, boots: string? } the position after the last batch
 ---@field stops table[] later positions that only some destinations stored, nearest first; a batch must end at each
@@ -65,6 +67,15 @@ local function new_journalctl(options, context)
   return journalctl.new(options.directory and relative_path(options.directory, context), options.record_max, context)
 end
 
+local function warn_if_deleted(journal, cursor, log)
+  local found_cursor <const>, message, code = journal:first_cursor("--lines=1", "--cursor=" .. cursor)
+  if found_cursor == false or found_cursor and journald_cursor.compare(found_cursor, cursor) ~= 0 then
+    log("warn", "the journal no longer contains an entry that was read, so later entries may have been "
+      .. "deleted unread. To retain more entries, raise SystemMaxUse in journald.conf")
+  end
+  return found_cursor ~= nil, message, code
+end
+
 function M.open(options, context)
   if platform.name ~= "linux" then
     return nil, "the journald connector works only on Linux: run the workflow there, or use `file`", "EINVAL"
@@ -72,16 +83,14 @@ function M.open(options, context)
   local _, problem = check_options(options)
   if problem then return nil, problem, "EINVAL" end
   local journal <const>, stored_position <const> = new_journalctl(options, context), context.positions[PARTITION_NAME]
-  local position = stored_position or { offset = 0 }
-  if position.cursor or not stored_position and context.start == "now" then
-    local found_cursor <const>, message, code = journal:find_cursor(position.cursor and "--cursor=" .. position.cursor)
-    if found_cursor == nil then return nil, message, code end
-    if not stored_position then
-      position = { offset = 0, cursor = found_cursor or nil }
-    elseif not found_cursor or journald_cursor.compare(found_cursor, position.cursor) ~= 0 then
-      context.log("warn", "the journal no longer contains the last entry that was read, so later entries may have been "
-        .. "deleted unread. To retain more entries, raise SystemMaxUse in journald.conf")
-    end
+  local position <const> = stored_position or { offset = 0 }
+  if position.cursor then
+    local ok <const>, message, code = warn_if_deleted(journal, position.cursor, context.log)
+    if not ok then return nil, message, code end
+  elseif not stored_position and context.start == "now" then
+    local last_cursor <const>, message, code = journal:first_cursor "--lines=1"
+    if last_cursor == nil then return nil, message, code end
+    position.cursor = last_cursor or nil
   end
   local furthest_position <const> = unrepeatable_source.furthest(context, PARTITION_NAME) or position
   ---@type connectors.journald.source
@@ -163,7 +172,16 @@ function M.read(self)
       if partition then return batch, partition, position end
     end
     skip_delivered_entries(self)
-    if self.entries[self.next_entry] then return next_batch(self) end
+    local entry <const>, late <const> = self.entries[self.next_entry], self.late
+    -- journalctl skips deleted files silently. The journal deletes the oldest first, so a read entry is then gone too.
+    if late and (loop.now_ms() >= late.due_ms or not self.journalctl:is_running()) then
+      local ok <const>, message, code = warn_if_deleted(self.inspector, late.cursor, self.context.log)
+      if not ok then return nil, message, code end
+      self.late = nil
+    end
+    local age_ms <const> = entry and loop.wall_ms() - tonumber(entry.cursor:match ";t=(%x+)", 16) / 1000 or 0
+    if age_ms > LATE_MS then self.late = self.late or { cursor = entry.cursor, due_ms = loop.now_ms() + LATE_MS } end
+    if entry then return next_batch(self) end
     if not self.journalctl:is_running() then
       -- A destination stored a position beyond the journal's end. Those entries were deleted, so advance to it.
       if self.is_caught_up and self.stops[1] then return build_batch(self, {}, table.remove(self.stops, 1)) end
@@ -171,7 +189,7 @@ function M.read(self)
       local is_started <const>, message, code = start_journalctl(self)
       if not is_started then return nil, message, code end
     end
-    local entries <const>, message, code = self.journalctl:read(self.check_every_ms)
+    local entries <const>, message, code = self.journalctl:read(self.late and LATE_MS or self.check_every_ms)
     self.entries, self.next_entry = entries or {}, 1
     if boots.has_new_boot(self.boots or "", self.entries) then self.check_at_ms = 0 end
     if not entries then self.is_caught_up = not message end
@@ -182,8 +200,8 @@ end
 --- Returns the position after the last entry that is older than a time.
 function M.since(options, context, time_ms)
   local time_us <const> = math.max(0, math.floor(time_ms * 1000) - 1)
-  local cursor <const>, message, code = new_journalctl(options, context):find_cursor(
-    "--reverse", ("--until=@%d.%06d"):format(time_us // 1000000, time_us % 1000000))
+  local cursor <const>, message, code = new_journalctl(options, context):first_cursor(
+    "--lines=1", "--reverse", ("--until=@%d.%06d"):format(time_us // 1000000, time_us % 1000000))
   if cursor == nil then return nil, message, code end
   return { [PARTITION_NAME] = { offset = 0, cursor = cursor or nil } }
 end

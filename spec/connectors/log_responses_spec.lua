@@ -182,6 +182,16 @@ describe("the log destination", function()
     assert.matches("items.*.failure_store", requests[1].query.filter_path, 1, true)
   end)
 
+  it("elasticsearch rejects an update through an alias that is known to have several indexes", function()
+    local write <const>, aliases = open("elasticsearch", { index = "rows", id_field = "id" }), { status = 403 }
+    server:route("GET", "/rows/_alias", function() return aliases end)
+    respond = function() return { body = '{"items":[{"index":{"status":201,"_index":"rows-2"}}]}' } end
+    assert(write '{"_op":"update","id":1}\n')
+    aliases = { body = '{"rows-1":{},"rows-2":{}}' }
+    assert(write '{"_op":"insert","id":2}\n')
+    assert.matches("the alias rows has several indexes", (select(2, write '{"_op":"update","id":1}\n')))
+  end)
+
   it("elasticsearch does not let a retry overwrite a newer version of a document", function()
     local write <const> = open("elasticsearch", { id_field = "id" })
     respond = function() return bulk_response(#requests == 1 and { 429, 201, 201 } or { 200, 200 }) end

@@ -121,16 +121,20 @@ describe("with OpenSearch, elasticsearch", function()
     assert.same({ '{"@timestamp":"2024-05-01T10:00:00Z"}' }, documents "events")
   end)
 
-  it("deletes through an alias until it rolls over, and never from a data stream", function()
+  it("updates and deletes through an alias until it rolls over, and never from a data stream", function()
     assert(ask("PUT", "/rows-000001", '{"aliases":{"rows":{"is_write_index":true}}}'))
     local options <const> = 'index = "rows", id_field = "id"'
-    local result = ship(options, '{"id":1}\n{"id":2}\n{"_op":"delete","id":2}\n{"_op":"delete","id":3}\n')
+    local result = ship(options, '{"id":1}\n{"id":2}\n{"_op":"update","id":2}\n{"_op":"delete","id":2}\n'
+      .. '{"_op":"delete","id":3}\n')
     assert.equal(0, result.status, result.err)
     assert.same({ '{"id":1}' }, documents "rows")
     assert(ask("POST", "/rows/_rollover", ""))
-    result = ship(options, '{"_op":"delete","id":1}\n')
-    assert.equal(1, result.status)
-    assert.matches("the alias rows has several indexes.*changes = false", result.err)
+    assert.equal(0, ship(options, '{"_op":"insert","id":4}\n').status)
+    for _, operation in ipairs { "update", "delete" } do
+      result = ship(options, ('{"_op":"%s","id":1}\n'):format(operation))
+      assert.equal(1, result.status)
+      assert.matches("the alias rows has several indexes.*changes = false", result.err)
+    end
     assert(ask("PUT", "/_index_template/appended", '{"index_patterns":["appended"],"data_stream":{}}'))
     assert(ask("PUT", "/_data_stream/appended", ""))
     result = ship('index = "appended", id_field = "id"', '{"_op":"delete","id":1}\n')

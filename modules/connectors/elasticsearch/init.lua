@@ -26,7 +26,7 @@ local OPTIONS <const> = {
 
 -- Limits the response to what read_item() needs.
 local RESPONSE_FILTER_QUERY <const> = "filter_path=errors,items.*.status,items.*.error.type,items.*.error.reason,"
-  .. "items.*.error.caused_by.reason,items.*.failure_store,items.delete._index"
+  .. "items.*.error.caused_by.reason,items.*.failure_store,items.*._index"
 
 local DELETE_ACTION <const> = '{"delete":{'
 local CANNOT_DELETE <const> = "cannot delete the row's document, because %s: write to a single index with the action "
@@ -40,16 +40,17 @@ local function is_server_fault(failure)
   return INDEX_ERRORS[failure.type] or tostring(failure.reason):find "^Validation Failed: .* maximum[%a ]* shards open"
 end
 
+local function change_key(options) return options.changes and options.id_field or nil end
+
 local function open(options, context)
   local index <const>, message = field_template.compile(options.index, "text", context.engine, nil, options)
   if not index then return nil, "index: " .. message end
   return {
     index = index, id_field = options.id_field, action = options.action or options.id_field and "index" or "create",
     is_dated = options.index:find "{[^{}]*:[^{}]*%%" or options.index:find "^<",
+    replaces_rows = change_key(options) and options.action ~= "create" and not options.index:find "^<",
   }
 end
-
-local function change_key(options) return options.changes and options.id_field or nil end
 
 local function removal_check(state, batch)
   local index_names <const> = state.index:render(batch)
@@ -68,6 +69,7 @@ local function new_encoder(state, batch, changes)
   local reasons_by_row <const>, index_members <const> = {}, {}
   for _, failure in ipairs(failures) do reasons_by_row[failure.row] = "index: " .. failure.reason end
   local document_ids <const> = state.id_field and batch:column(state.id_field)
+  local operations <const> = state.replaces_rows and batch:column "_op" or {}
   local function target_of(index, id) return index_members[index] .. ',"_id":' .. json.encode(id) .. "}}\n" end
   local action <const> = ('{"%s":{'):format(state.action)
   return function(row, line)
@@ -87,7 +89,8 @@ local function new_encoder(state, batch, changes)
     local target <const> = target_of(index, document_ids[row])
     if changes.deletes[row] then return DELETE_ACTION .. target, target end
     local old_target <const> = is_valid_id(changes.old_keys[row]) and target_of(index, changes.old_keys[row])
-    return action .. target .. line .. "\n", state.action == "index" and target or nil, nil,
+    return action .. target .. line .. "\n", state.action == "index" and target or nil,
+      operations[row] == "update" and index or nil, -- The group marks the entry for read_response().
       old_target and { data = DELETE_ACTION .. old_target, key = old_target } or nil
   end
 end
@@ -123,14 +126,14 @@ end
 
 local function escape_byte(byte) return ("%%%02X"):format(byte:byte()) end
 
--- Returns why a delete through an alias may have missed the document, or false. It reaches only the write index.
+-- Returns why a change through an alias may have missed the document, or false. It reaches only the write index.
 local function check_alias(sender, alias)
   local response <const>, message <const> = sender:get(("/%s/_alias"):format((alias:gsub("[^%w._-]", escape_byte))))
   local indexes <const> = response and response.status == 200 and json.decode(response.body)
   if type(indexes) ~= "table" then
     local reason <const> = ("%s: cannot list the indexes of the alias %s to verify a delete: grant the privilege to "
       .. "read its aliases, or name the index itself"):format(response and response.status or message, alias)
-    return { reason = reason, code = response and bulk_sender.retry_code(response.status) or "EBUSY" }
+    return { reason = reason, code = response and bulk_sender.retry_code(response.status) or "EBUSY", is_unsure = true }
   end
   local obstacle <const> = ("the alias %s has several indexes"):format(alias)
   return next(indexes, (next(indexes))) ~= nil
@@ -144,11 +147,12 @@ local function read_response(response, count, entries, sender)
   for i, item in ipairs(decoded.items) do
     local result = parse_item_result(item)
     if result == nil then return nil end
-    local name <const> = not result and item.delete and item.delete._index
-      and json.decode(entries[i].data).delete._index
-    if name and name ~= item.delete._index then
+    local index <const> = not result and select(2, next(item))._index
+    local name <const> = index and (item.delete and json.decode(entries[i].data).delete._index or entries[i].group)
+    if name and name ~= index then
       if alias_results[name] == nil then alias_results[name] = check_alias(sender, name) end
       result = alias_results[name]
+      if result and result.is_unsure and result.code == "EDENIED" and not item.delete then result = false end
     end
     item_results[i] = result or nil
     if result or item.delete and item.delete.error then has_error = true end
@@ -157,15 +161,13 @@ local function read_response(response, count, entries, sender)
   return item_results
 end
 
-local function explain_error(response)
+local function error_of(response)
   local decoded <const> = json.decode(response.body)
-  return type(decoded) == "table" and describe_error(decoded.error) or nil
+  return type(decoded) == "table" and decoded.error or nil
 end
 
 local function error_code(response)
-  local decoded <const> = json.decode(response.body)
-  return bulk_sender.retry_code(response.status)
-    or type(decoded) == "table" and is_server_fault(decoded.error) and "EDENIED" or nil
+  return bulk_sender.retry_code(response.status) or is_server_fault(error_of(response)) and "EDENIED" or nil
 end
 
 return bulk_sender.destination {
@@ -174,6 +176,7 @@ return bulk_sender.destination {
   options = OPTIONS, api = "the bulk API", path = "/_bulk", query = RESPONSE_FILTER_QUERY,
   content_type = "application/x-ndjson",
   authorization = function(options) return options.api_key and "ApiKey " .. options.api_key end,
-  open = open, encoder = new_encoder, body = build_body, read = read_response, explain = explain_error,
+  open = open, encoder = new_encoder, body = build_body, read = read_response,
+  explain = function(response) return describe_error(error_of(response)) end,
   change_key = change_key, removal_check = removal_check, error_code = error_code,
 }

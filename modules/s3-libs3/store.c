@@ -27,13 +27,15 @@ struct libs3_store {
     bool is_closing;
 };
 
-enum s3_operation { HEAD_THEN_PUT, PUT, GET, LIST, DEL };
+enum s3_operation { HEAD_THEN_PUT, PUT, HEAD_AFTER_PUT, GET, LIST, DEL };
 
 /* One operation of the object store interface, which can take several requests. */
 struct libs3_task {
     struct myco_list link;
     struct libs3_store *store;
     enum s3_operation operation;
+    char mark[17]; /* a random ID in the metadata of a put */
+    bool is_confirmed;
     unsigned attempt_number;
     struct myco_timer attempt_timer;
     int reject_status;
@@ -57,7 +59,7 @@ static void update_store_metrics(struct libs3_task *task, int status)
     struct myco_metrics *metrics = task->store->base.env->metrics;
     bool is_expected = status == 0 || status == MYCO_EEXISTS || status == MYCO_ENOTFOUND;
     if (!is_expected && status != MYCO_ECANCELED) MYCO_METRIC_ADD(metrics, STORE_ERRORS, 1);
-    if (task->operation == PUT && status == 0) MYCO_METRIC_ADD(metrics, STORE_PUTS, 1);
+    if (task->is_confirmed && status == 0) MYCO_METRIC_ADD(metrics, STORE_PUTS, 1);
 }
 
 static void finish_task(struct libs3_task *task, int status, const char *message)
@@ -130,6 +132,8 @@ static bool start_next_request(struct libs3_task *task, S3Status status)
     bool is_absent = status_of(status) == MYCO_ENOTFOUND;
     if (task->operation == HEAD_THEN_PUT && is_absent)
         task->operation = PUT;
+    else if (task->operation == PUT && status == S3StatusOK && !task->is_confirmed)
+        task->operation = HEAD_AFTER_PUT; /* libs3 2.0 ignores the status after "100 Continue". */
     else if (task->operation == GET && status == S3StatusHttpErrorNotFound)
         task->operation = LIST; /* A 404 without an error code may come from a proxy. */
     else if (task->operation != LIST || status != S3StatusOK || !task->is_truncated)
@@ -159,6 +163,10 @@ static void on_complete(S3Status status, const S3ErrorDetails *details, void *da
     }
     int result = task->too_big ? MYCO_ETOOBIG : status_of(status);
     if (task->operation == HEAD_THEN_PUT && result == 0) result = MYCO_EEXISTS;
+    if (task->operation == HEAD_AFTER_PUT && !task->is_confirmed) {
+        finish_task(task, MYCO_EUNAVAILABLE, "S3 did not confirm the upload: check the endpoint");
+        return;
+    }
     if (task->operation == LIST && task->get_cb != NULL)
         result = result == 0 && !is_key_listed(task) ? MYCO_ENOTFOUND : MYCO_EUNAVAILABLE;
     if (task->operation == DEL && result == MYCO_ENOTFOUND) result = 0;
@@ -173,8 +181,11 @@ static void on_complete(S3Status status, const S3ErrorDetails *details, void *da
 
 static S3Status on_properties(const S3ResponseProperties *properties, void *data)
 {
-    bool is_unconfirmed = ((struct libs3_task *)data)->operation == PUT && properties->eTag == NULL;
-    return is_unconfirmed ? S3StatusErrorUnknown : S3StatusOK;
+    struct libs3_task *task = data;
+    task->is_confirmed = task->operation == PUT && properties->eTag != NULL;
+    for (int i = 0; task->operation == HEAD_AFTER_PUT && i < properties->metaDataCount; i++)
+        task->is_confirmed |= strcmp(properties->metaData[i].value, task->mark) == 0;
+    return S3StatusOK;
 }
 
 static int supply_upload_bytes(int size, char *buffer, void *data)
@@ -242,10 +253,11 @@ static void send_attempt(void *data)
     static const S3PutObjectHandler put = {{on_properties, on_complete}, supply_upload_bytes};
     static const S3GetObjectHandler get = {{on_properties, on_complete}, on_receive};
     static const S3ListBucketHandler list = {{on_properties, on_complete}, on_page};
-    static const S3PutProperties properties = {.expires = -1};
     static const S3GetConditions conditions = {.ifModifiedSince = -1, .ifNotModifiedSince = -1};
     struct libs3_task *task = data;
     struct libs3_store *store = task->store;
+    S3NameValue mark = {"myco-upload", task->mark};
+    S3PutProperties properties = {.expires = -1, .metaDataCount = 1, .metaData = &mark};
     S3RequestContext *context = libs3_loop_context(store->loop);
     if (task->reject_status) {
         finish_task(task, task->reject_status, myco_strerror(task->reject_status));
@@ -256,6 +268,7 @@ static void send_attempt(void *data)
     if (task->operation == GET) myco_buf_clear(&task->bytes);
     switch (task->operation) {
     case HEAD_THEN_PUT:
+    case HEAD_AFTER_PUT:
         S3_head_object(&store->bucket, task->key, context TIMEOUT_ARGUMENT(store), &plain, task);
         break;
     case PUT:
@@ -285,6 +298,8 @@ static struct libs3_task *new_task(
     struct myco_buf full_key = {0};
     task->store = store;
     task->operation = operation;
+    snprintf(task->mark, sizeof(task->mark), "%016llx",
+        (unsigned long long)myco_random_below(base->env, UINT64_MAX));
     task->data = data;
     myco_buf_printf(&full_key, "%s%s%s", store->prefix, store->prefix[0] ? "/" : "", key);
     myco_buf_u8(&full_key, 0);

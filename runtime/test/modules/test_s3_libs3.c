@@ -2,6 +2,7 @@
  * callback when it is closed, or stalls because a socket is not polled. Needs an S3 server, like
  * test_s3_server.c. */
 #include <stdlib.h>
+#include <string.h>
 
 #include "object_conformance.h"
 #include "object_world.h"
@@ -53,6 +54,78 @@ static void many(struct conformance *run)
     ok(answer.count == COUNT && answer.sorted, "the listing is complete and sorted");
 }
 
+struct proxy {
+    uv_tcp_t listener, clients[4];
+    unsigned client_count;
+};
+
+static void allocate(uv_handle_t *handle, size_t size, uv_buf_t *buffer)
+{
+    static char bytes[4096];
+    (void)handle, (void)size;
+    *buffer = uv_buf_init(bytes, sizeof(bytes) - 1);
+}
+
+/* Accepts the headers of a PUT and then rejects its body, as a proxy does whose store is down. */
+static void on_proxy_read(uv_stream_t *client, ssize_t size, const uv_buf_t *buffer)
+{
+    static char proceed[] = "HTTP/1.1 100 Continue\r\n\r\n";
+    static char missing[] = "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n";
+    static char failed[] = "HTTP/1.1 502 Bad Gateway\r\nContent-Length: 0\r\n\r\n";
+    if (size <= 0) return;
+    char *text = buffer->base[0] == 'P' ? proceed : buffer->base[0] == 'H' ? missing : failed;
+    uv_buf_t response = uv_buf_init(text, (unsigned)strlen(text));
+    uv_try_write(client, &response, 1);
+}
+
+static void on_proxy_connection(uv_stream_t *listener, int status)
+{
+    struct proxy *proxy = listener->data;
+    if (status != 0 || proxy->client_count == 4) return;
+    uv_tcp_t *client = &proxy->clients[proxy->client_count++];
+    uv_tcp_init(listener->loop, client);
+    uv_accept(listener, (uv_stream_t *)client);
+    uv_read_start((uv_stream_t *)client, allocate, on_proxy_read);
+}
+
+static void behind_proxy(struct object_world *world)
+{
+    static struct proxy proxy;
+    struct libs3_loop *loop;
+    bool closed = false;
+    struct sockaddr_in address;
+    struct myco_s3_url url;
+    struct myco_s3_credentials credentials;
+    struct myco_err err;
+    struct conformance_answer answer = {0};
+    char text[128];
+    uv_ip4_addr("127.0.0.1", 0, &address);
+    uv_tcp_init(&world->loop, &proxy.listener);
+    proxy.listener.data = &proxy;
+    uv_tcp_bind(&proxy.listener, (struct sockaddr *)&address, 0);
+    uv_listen((uv_stream_t *)&proxy.listener, 4, on_proxy_connection);
+    uv_tcp_getsockname(&proxy.listener, (struct sockaddr *)&address, &(int){sizeof(address)});
+    snprintf(text, sizeof text,
+        "s3://bucket?endpoint=http://127.0.0.1:%d&path_style=yes&signature=v2",
+        ntohs(address.sin_port));
+    if (myco_s3_url_parse(text, &url, &err) ||
+        myco_aws_chain_get(&(struct myco_aws_chain){0}, &credentials, &err) ||
+        libs3_loop_open(&world->loop, &loop, &err))
+        bail_out("%s", err.message);
+    struct conformance run = {
+        libs3_store_new(world->env, loop, &url, "us-east-1", &credentials), wait_for, world};
+    is_int(conformance_put(&run, &answer, "k", myco_str("v"), 0), MYCO_EUNAVAILABLE,
+        "a put fails if a proxy rejects it after 100 Continue");
+    conformance_reset(&answer);
+    run.store->ops->close(run.store);
+    myco_s3_url_release(&url);
+    uv_close((uv_handle_t *)&proxy.listener, NULL);
+    for (unsigned i = 0; i < proxy.client_count; i++)
+        uv_close((uv_handle_t *)&proxy.clients[i], NULL);
+    libs3_loop_close(loop, on_closed, &closed);
+    object_world_wait(world, &closed);
+}
+
 int main(void)
 {
     const char *endpoint = getenv("S3_ENDPOINT"), *bucket = getenv("S3_BUCKET");
@@ -79,6 +152,7 @@ int main(void)
     conformance_run(&run);
     one_writer(&run);
     many(&run);
+    behind_proxy(&world);
     struct conformance_answer answers[3] = {{0}};
     run.store->ops->put(run.store, "k", myco_str("v"), 0, conformance_on_done, &answers[0]);
     run.store->ops->list(run.store, "", conformance_on_list, &answers[1]);

@@ -161,9 +161,7 @@ end
 ---@return connectors.s3.object?
 function ObjectFinder:pop_object()
   local object = self.queue[self.cursor + 1]
-  if not object then return nil end
-  self.cursor = self.cursor + 1
-  self.bytes = self.bytes - object.size
+  if object then self.cursor, self.bytes = self.cursor + 1, self.bytes - object.size end
   return object
 end
 

@@ -137,10 +137,9 @@ end
 
 -- Creates the parser, and positions the content and the batch at the offset where reading continues.
 local function prepare_parser(self)
-  local ok, message, code = self.found ~= nil, nil, nil
-  if not ok then ok, message, code = detect_format(self) end
-  if not ok then return ok, message, code end
-  ok, message, code = self.content:seek(self.offset)
+  local ok, message, code = true, nil, nil
+  if not self.found then ok, message, code = detect_format(self) end
+  if ok then ok, message, code = self.content:seek(self.offset) end
   if not ok then return nil, message, code end
   self.parser, message, code = format_detection.new_parser(self.context.engine, self.found, self.format_options)
   if not self.parser then return nil, message, code end

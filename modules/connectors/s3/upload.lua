@@ -83,24 +83,17 @@ local function begin_upload(self)
   return true
 end
 
-local function queue_part(self, body)
-  local ok, message, code = begin_upload(self)
-  if ok then ok, message, code = wait_for_parts(self, PARTS_IN_FLIGHT_MAX - 1) end
-  if not ok then return nil, message, code end
-  self.parts[#self.parts + 1] = { body = body }
-  send_part(self, #self.parts)
-  return true
-end
-
 --- Sends the full parts, to free their memory before more bytes are added.
 ---@return true?
 ---@return string? message
 ---@return string? code
 function ObjectUpload:flush_buffered()
   while self.full_parts[1] do
-    local ok, message, code = queue_part(self, self.full_parts[1])
+    local ok, message, code = begin_upload(self)
+    if ok then ok, message, code = wait_for_parts(self, PARTS_IN_FLIGHT_MAX - 1) end
     if not ok then return nil, message, code end
-    table.remove(self.full_parts, 1)
+    self.parts[#self.parts + 1] = { body = table.remove(self.full_parts, 1) }
+    send_part(self, #self.parts)
   end
   return true
 end
@@ -179,12 +172,9 @@ function ObjectUpload:finish()
     if self.current_part then self.current_part:close() end
     return true
   end
-  if self.current_part then
-    ok, message, code = queue_part(self, self.current_part)
-    if not ok then return nil, message, code end
-    self.current_part = nil
-  end
-  ok, message, code = wait_for_parts(self, 0)
+  self.full_parts, self.current_part = { self.current_part }, nil
+  ok, message, code = self:flush_buffered()
+  if ok then ok, message, code = wait_for_parts(self, 0) end
   if not ok then return nil, message, code end
   return complete_upload(self)
 end

@@ -27,7 +27,7 @@ struct libs3_store {
     bool is_closing;
 };
 
-enum s3_operation { HEAD_THEN_PUT, PUT, HEAD_AFTER_PUT, GET, LIST, DEL };
+enum s3_operation { HEAD_THEN_PUT, PUT, HEAD_AFTER_PUT, GET_AFTER_PUT, GET, LIST, DEL };
 
 /* One operation of the object store interface, which can take several requests. */
 struct libs3_task {
@@ -134,6 +134,8 @@ static bool start_next_request(struct libs3_task *task, S3Status status)
         task->operation = PUT;
     else if (task->operation == PUT && status == S3StatusOK && !task->is_confirmed)
         task->operation = HEAD_AFTER_PUT; /* libs3 2.0 ignores the status after "100 Continue". */
+    else if (task->operation == HEAD_AFTER_PUT && status == S3StatusOK && !task->is_confirmed)
+        task->operation = GET_AFTER_PUT; /* It also ignores metadata spelled "X-Amz-Meta-". */
     else if (task->operation == GET && status == S3StatusHttpErrorNotFound)
         task->operation = LIST; /* A 404 without an error code may come from a proxy. */
     else if (task->operation != LIST || status != S3StatusOK || !task->is_truncated)
@@ -163,8 +165,12 @@ static void on_complete(S3Status status, const S3ErrorDetails *details, void *da
     }
     int result = task->too_big ? MYCO_ETOOBIG : status_of(status);
     if (task->operation == HEAD_THEN_PUT && result == 0) result = MYCO_EEXISTS;
-    if (task->operation == HEAD_AFTER_PUT && !task->is_confirmed) {
-        finish_task(task, MYCO_EUNAVAILABLE, "S3 did not confirm the upload: check the endpoint");
+    if (task->operation == GET_AFTER_PUT)
+        task->is_confirmed = result == 0 && task->sent_size == task->bytes.size;
+    bool is_read_back = task->operation == HEAD_AFTER_PUT || task->operation == GET_AFTER_PUT;
+    if (is_read_back && !task->is_confirmed) {
+        finish_task(task, MYCO_EUNAVAILABLE,
+            "cannot read back an upload from S3: check the endpoint and the permission to read");
         return;
     }
     if (task->operation == LIST && task->get_cb != NULL)
@@ -201,6 +207,13 @@ static int supply_upload_bytes(int size, char *buffer, void *data)
 static S3Status on_receive(int size, const char *bytes, void *data)
 {
     struct libs3_task *task = data;
+    if (task->operation == GET_AFTER_PUT) {
+        size_t offset = task->sent_size;
+        task->sent_size += (size_t)size;
+        bool is_equal = task->sent_size <= task->bytes.size &&
+                        (size == 0 || memcmp(task->bytes.data + offset, bytes, (size_t)size) == 0);
+        return is_equal ? S3StatusOK : S3StatusAbortedByCallback;
+    }
     task->too_big = task->bytes.size + (size_t)size > OBJECT_SIZE_MAX;
     if (!task->too_big) myco_buf_bytes(&task->bytes, bytes, (size_t)size);
     return task->too_big || task->bytes.failed ? S3StatusAbortedByCallback : S3StatusOK;
@@ -276,6 +289,7 @@ static void send_attempt(void *data)
             context TIMEOUT_ARGUMENT(store), &put, task);
         break;
     case GET:
+    case GET_AFTER_PUT:
         S3_get_object(&store->bucket, task->key, &conditions, task->offset, task->size,
             context TIMEOUT_ARGUMENT(store), &get, task);
         break;

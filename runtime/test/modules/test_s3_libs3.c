@@ -55,8 +55,9 @@ static void many(struct conformance *run)
 }
 
 struct proxy {
-    uv_tcp_t listener, clients[4];
+    uv_tcp_t listener, clients[16];
     unsigned client_count;
+    const char *object; /* the content that is served, or NULL for none */
 };
 
 static void allocate(uv_handle_t *handle, size_t size, uv_buf_t *buffer)
@@ -72,8 +73,15 @@ static void on_proxy_read(uv_stream_t *client, ssize_t size, const uv_buf_t *buf
     static char proceed[] = "HTTP/1.1 100 Continue\r\n\r\n";
     static char missing[] = "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n";
     static char failed[] = "HTTP/1.1 502 Bad Gateway\r\nContent-Length: 0\r\n\r\n";
+    const char *object = ((struct proxy *)client->data)->object;
     if (size <= 0) return;
-    char *text = buffer->base[0] == 'P' ? proceed : buffer->base[0] == 'H' ? missing : failed;
+    char found[128], method = buffer->base[0];
+    char *text = method == 'P' ? proceed : method == 'H' ? missing : failed;
+    if (object != NULL && (method == 'H' || method == 'G')) {
+        snprintf(found, sizeof(found), "HTTP/1.1 200 OK\r\nContent-Length: %zu\r\n\r\n%s",
+            strlen(object), method == 'G' ? object : "");
+        text = found;
+    }
     uv_buf_t response = uv_buf_init(text, (unsigned)strlen(text));
     uv_try_write(client, &response, 1);
 }
@@ -81,9 +89,10 @@ static void on_proxy_read(uv_stream_t *client, ssize_t size, const uv_buf_t *buf
 static void on_proxy_connection(uv_stream_t *listener, int status)
 {
     struct proxy *proxy = listener->data;
-    if (status != 0 || proxy->client_count == 4) return;
+    if (status != 0 || proxy->client_count == 16) return;
     uv_tcp_t *client = &proxy->clients[proxy->client_count++];
     uv_tcp_init(listener->loop, client);
+    client->data = proxy;
     uv_accept(listener, (uv_stream_t *)client);
     uv_read_start((uv_stream_t *)client, allocate, on_proxy_read);
 }
@@ -116,6 +125,12 @@ static void behind_proxy(struct object_world *world)
         libs3_store_new(world->env, loop, &url, "us-east-1", &credentials), wait_for, world};
     is_int(conformance_put(&run, &answer, "k", myco_str("v"), 0), MYCO_EUNAVAILABLE,
         "a put fails if a proxy rejects it after 100 Continue");
+    static const char *const objects[] = {"", "v", "vx", "vvv", "vv"};
+    for (size_t i = 0; i < 5; i++) {
+        proxy.object = objects[i];
+        is_int(conformance_put(&run, &answer, "k", myco_str("vv"), 0),
+            i == 4 ? 0 : MYCO_EUNAVAILABLE, "without metadata, only equal content confirms a put");
+    }
     conformance_reset(&answer);
     run.store->ops->close(run.store);
     myco_s3_url_release(&url);

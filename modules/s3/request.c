@@ -295,12 +295,19 @@ static void on_error_response(struct s3_call *call, const struct myco_http_respo
         detail, response);
 }
 
+/* Some stores omit the ETag, and Filen misspells it. */
+static bool has_store_header(const struct myco_http_response *response)
+{
+    return response->header(response, "ETag") || response->header(response, "E-Tag") ||
+           response->header(response, "x-amz-request-id");
+}
+
 bool myco__s3_is_proxy_page(const struct myco_http_response *response)
 {
     char start[64] = "";
     struct myco_slice body = myco_buf_unchecked_slice(response->body);
     size_t size = body.size < sizeof(start) ? body.size : sizeof(start) - 1;
-    if (size == 0) return response->header(response, "ETag") == NULL;
+    if (size == 0) return !has_store_header(response);
     memcpy(start, body.data, size);
     const char *tag = start + strspn(start, " \t\r\n");
     return myco_strncasecmp(tag, "<html", 5) == 0 || myco_strncasecmp(tag, "<!doctype", 9) == 0;
@@ -325,7 +332,7 @@ static void on_response(const struct myco_http_response *response, void *data)
         myco_s3_read_error(myco_buf_as_slice(response->body), &error);
     /* S3 confirms a PUT with an ETag and no body. A proxy may serve its own page instead. */
     bool is_unconfirmed = is_success && strcmp(call->method, "PUT") == 0 &&
-                          (!response->header(response, "ETag") || myco__s3_is_proxy_page(response));
+                          (!has_store_header(response) || myco__s3_is_proxy_page(response));
     if (is_unconfirmed)
         fail_call(call, MYCO_EUNAVAILABLE, S3_FOREIGN_RESPONSE, response);
     else if (is_success && error.code[0] == '\0')

@@ -135,7 +135,7 @@ local function complete_upload(self)
   local xml_parts = {}
   for number, part in ipairs(self.parts) do
     xml_parts[number] = ("<Part><PartNumber>%d</PartNumber><ETag>%s</ETag><ChecksumSHA256>%s</ChecksumSHA256></Part>")
-      :format(number, escape_xml(part.response.etag), part.response.checksum)
+      :format(number, escape_xml(part.response.etag or ""), part.response.checksum)
   end
   local response, message, code, store_code = self.client:request {
     method = "POST", key = self.key, query = { "uploadId", self.upload_id },

@@ -15,7 +15,7 @@ enum { ANSWERS_MAX = 64 };
  * response. */
 struct script {
     int status, error;
-    const char *body, *date, *hash, *etag;
+    const char *body, *date, *hash, *etag, *other_header;
     bool lacks_etag;
 };
 
@@ -49,6 +49,8 @@ static const char *fake_header(const struct myco_http_response *answer, const ch
     if (strcmp(name, "ETag") == 0 && !pending->script->lacks_etag)
         return pending->script->etag != NULL ? pending->script->etag : "\"0\"";
     if (strcmp(name, "x-amz-meta-myco-sha256") == 0) return pending->script->hash;
+    const char *other_header = pending->script->other_header;
+    if (other_header != NULL && strcmp(name, other_header) == 0) return "1";
     return NULL;
 }
 
@@ -252,6 +254,8 @@ static void behind_proxy(struct conformance *run, struct fake *fake)
         "an empty response without an ETag does not confirm a put");
     is_int(conformance_get(run, &answer, "k", 0, 0), MYCO_EUNAVAILABLE,
         "an empty response without an ETag is not the object");
+    is_int(conformance_put(run, &answer, "k", myco_str("v"), 0), 0, "a request ID confirms a put");
+    is_int(conformance_put(run, &answer, "k", myco_str("v"), 0), 0, "an E-Tag confirms a put");
     is_int(fake->said, fake->script_count, "only a bare 404 causes a listing");
     conformance_reset(&answer);
 }
@@ -605,7 +609,9 @@ int main(void)
         {200, .body = LISTING("p/k")}, {404}, {200, .body = LISTING("p/k2")},
         {404, .body = ERROR("NoSuchKey")}, {200, .body = "\n<!DOCTYPE HTML>"},
         {200, .body = "<html>", .etag = "\"1\""}, {200, .body = "OK", .lacks_etag = true},
-        {200, .lacks_etag = true}, {200, .lacks_etag = true}};
+        {200, .lacks_etag = true}, {200, .lacks_etag = true},
+        {200, .lacks_etag = true, .other_header = "x-amz-request-id"},
+        {200, .lacks_etag = true, .other_header = "E-Tag"}};
     WITH(proxy_script, behind_proxy);
     WITH(whole_script, range_ignored);
     WITH(busy_script, busy);

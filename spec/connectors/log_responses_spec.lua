@@ -182,14 +182,22 @@ describe("the log destination", function()
     assert.matches("items.*.failure_store", requests[1].query.filter_path, 1, true)
   end)
 
-  it("elasticsearch rejects an update through an alias that is known to have several indexes", function()
-    local write <const>, aliases = open("elasticsearch", { index = "rows", id_field = "id" }), { status = 403 }
-    server:route("GET", "/rows/_alias", function() return aliases end)
+  it("elasticsearch rejects an update through an alias only if another index is known to have the row", function()
+    local write <const>, warnings <const> = open("elasticsearch", { index = "rows", id_field = "id" }), {}
+    local update <const>, count = '{"_op":"update","id":1}\n', { status = 403 }
+    function opened.handle.log(_, message) warnings[#warnings + 1] = message end
+    server:route("POST", "/rows/_count", function() return count end)
     respond = function() return { body = '{"items":[{"index":{"status":201,"_index":"rows-2"}}]}' } end
-    assert(write '{"_op":"update","id":1}\n')
-    aliases = { body = '{"rows-1":{},"rows-2":{}}' }
+    assert(write(update) and write(update))
+    assert.equal(1, #warnings)
+    assert.matches("403: cannot verify updates through the alias rows", warnings[1])
+    count = { status = 503 }
+    assert.equal("EBUSY", (select(3, write(update))))
+    count = { body = '{"count":0}' }
+    assert(write())
+    count = { body = '{"count":1}' }
     assert(write '{"_op":"insert","id":2}\n')
-    assert.matches("the alias rows has several indexes", (select(2, write '{"_op":"update","id":1}\n')))
+    assert.matches("the alias rows has several indexes", (select(2, write(update))))
   end)
 
   it("elasticsearch does not let a retry overwrite a newer version of a document", function()

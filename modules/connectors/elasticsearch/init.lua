@@ -31,6 +31,7 @@ local RESPONSE_FILTER_QUERY <const> = "filter_path=errors,items.*.status,items.*
 local DELETE_ACTION <const> = '{"delete":{'
 local CANNOT_DELETE <const> = "cannot delete the row's document, because %s: write to a single index with the action "
   .. "index, filter out such changes, or set changes = false to store them as documents"
+local SEVERAL_INDEXES <const> = "200: " .. CANNOT_DELETE:format "the alias %s has several indexes"
 local INDEX_ERRORS <const> = { index_closed_exception = true, cluster_block_exception = true }
 
 -- Returns whether an error with a 4xx status is the fault of the index or the cluster, and not of the record. The shard
@@ -126,18 +127,41 @@ end
 
 local function escape_byte(byte) return ("%%%02X"):format(byte:byte()) end
 
--- Returns why a change through an alias may have missed the document, or false. It reaches only the write index.
-local function check_alias(sender, alias)
-  local response <const>, message <const> = sender:get(("/%s/_alias"):format((alias:gsub("[^%w._-]", escape_byte))))
-  local indexes <const> = response and response.status == 200 and json.decode(response.body)
-  if type(indexes) ~= "table" then
-    local reason <const> = ("%s: cannot list the indexes of the alias %s to verify a delete: grant the privilege to "
-      .. "read its aliases, or name the index itself"):format(response and response.status or message, alias)
-    return { reason = reason, code = response and bulk_sender.retry_code(response.status) or "EBUSY", is_unsure = true }
+-- Returns the decoded response of an alias's API. After a failure, it returns nil, the status and a retry code.
+local function ask_alias(sender, alias, api, query)
+  local response <const>, message = sender:get(("/%s/%s"):format(alias:gsub("[^%w._-]", escape_byte), api), query)
+  local decoded <const> = response and response.status == 200 and json.decode(response.body)
+  if type(decoded) == "table" then return decoded end
+  if not response then return nil, message, "EBUSY" end
+  return nil, response.status, bulk_sender.retry_code(response.status) or "EDENIED"
+end
+
+-- Returns why a delete through an alias may have missed the document, or false. It reaches only the write index.
+local function check_deletes(sender, alias)
+  local indexes <const>, status, code = ask_alias(sender, alias, "_alias")
+  if not indexes then
+    return { code = code, reason = ("%s: cannot list the indexes of the alias %s to verify a delete: grant the "
+      .. "privilege to read its aliases, or name the index itself"):format(status, alias) }
   end
-  local obstacle <const> = ("the alias %s has several indexes"):format(alias)
-  return next(indexes, (next(indexes))) ~= nil
-    and { reason = "200: " .. CANNOT_DELETE:format(obstacle), code = "EDENIED" }
+  return next(indexes, (next(indexes))) ~= nil and { reason = SEVERAL_INDEXES:format(alias), code = "EDENIED" }
+end
+
+-- Returns a result if an updated row has an old document in another index of the alias, or false.
+local function check_updates(sender, alias, write_index, entries)
+  local ids <const> = {}
+  for _, entry in ipairs(entries) do
+    if entry.group == alias then ids[#ids + 1] = json.decode(entry.data:match "[^\n]*").index._id end
+  end
+  local others <const> = { filter = { ids = { values = ids } }, must_not = { term = { _index = write_index } } }
+  local found <const>, status, code = ask_alias(sender, alias, "_count", json.encode { query = { bool = others } })
+  if found then return (found.count or 0) > 0 and { reason = SEVERAL_INDEXES:format(alias), code = "EDENIED" } end
+  local reason <const> = ("%s: cannot verify updates through the alias %s"):format(status, alias)
+  if code == "EBUSY" then return { reason = reason, code = code } end
+  if not sender.state.has_warned then
+    sender.log("warn", reason .. ", so old documents may remain after a rollover: grant the privilege to read it")
+  end
+  sender.state.has_warned = true
+  return false
 end
 
 local function read_response(response, count, entries, sender)
@@ -150,9 +174,9 @@ local function read_response(response, count, entries, sender)
     local index <const> = not result and select(2, next(item))._index
     local name <const> = index and (item.delete and json.decode(entries[i].data).delete._index or entries[i].group)
     if name and name ~= index then
-      if alias_results[name] == nil then alias_results[name] = check_alias(sender, name) end
-      result = alias_results[name]
-      if result and result.is_unsure and result.code == "EDENIED" and not item.delete then result = false end
+      local check <const>, key <const> = item.delete and check_deletes or check_updates, next(item) .. name
+      if alias_results[key] == nil then alias_results[key] = check(sender, name, index, entries) end
+      result = alias_results[key]
     end
     item_results[i] = result or nil
     if result or item.delete and item.delete.error then has_error = true end

@@ -193,12 +193,12 @@ function BulkSender:post(entries)
   }
 end
 
---- Requests the server's resource at `path`, with the same credentials.
-function BulkSender:get(path)
+--- Requests the server's resource at `path`, with the same credentials. A JSON `query` makes the request a POST.
+function BulkSender:get(path, query)
   local headers <const>, base_url <const> = merge_tables(self.headers), self.url:match "^[^?]*"
-  headers["content-encoding"] = nil
+  headers["content-encoding"], headers["content-type"] = nil, "application/json"
   local url <const> = base_url:sub(1, -#self.protocol.path - 1) .. path
-  return self.client:request { method = "GET", url = url, headers = headers }
+  return self.client:request { method = query and "POST" or "GET", url = url, headers = headers, body = query }
 end
 
 -- Makes text from the server safe to log: removes secrets, line breaks and invalid UTF-8, and limits the length.

@@ -131,7 +131,78 @@ describe("a read of a collection", function()
     end
     replace(0)
     write_between_queries(replace)
-    assert.is_table(septum:hash("replaced"):all())
+    local fields <const>, _, code <const> = septum:hash("replaced"):all()
+    assert.is_true(fields ~= nil or code == "ECONFLICT")
+  end)
+
+  it("in parts skips no field after a reply with one element", function()
+    local hash <const> = septum:hash("single")
+    for i = 1, 4 do assert(hash:put("f" .. i, ("x"):rep(1100000))) end
+    local order <const> = {}
+    for i = 1, 4 do order[i] = shared.query(hash, { from = i - 1, max = 1 })[1] end
+    write_between_queries(function(count) if count == 1 then assert(hash:del(order[1])) end end)
+    assert.is_string(assert(hash:all())[order[2]])
+  end)
+
+  local function numbered(number) return ("%05d"):format(number) .. ("x"):rep(5000) end
+
+  local function fill(key, kind, item_of)
+    local items <const> = {}
+    for i = 1, 600 do items[i] = item_of(i) end
+    assert(septum:put_collection(key, kind, items))
+  end
+
+  local function assert_consecutive(items)
+    assert.equal(600, #items)
+    for i, item in ipairs(items) do assert.equal(items[1]:sub(1, 5) + i - 1, tonumber(item:sub(1, 5))) end
+  end
+
+  it("in parts skips and repeats nothing in a list that is used as a queue", function()
+    fill("queue", "list", numbered)
+    write_between_queries(function(count)
+      assert(shared.edit(septum:list "queue", {
+        { kind = "remove", place = 0, count = 1 }, { kind = "insert", place = -1, value = numbered(600 + count) },
+      }))
+    end)
+    assert_consecutive(assert(septum:list("queue"):all()))
+  end)
+
+  it("in parts notices a shift in a list of equal values", function()
+    fill("equal", "list", function(i) return numbered(i == 1 and 1 or i == 600 and 3 or 2) end)
+    write_between_queries(function(count) if count == 1 then assert(septum:list("equal"):push_first "new") end end)
+    assert.equal(numbered(3), table.remove(assert(septum:list("equal"):all())))
+  end)
+
+  it("in parts does not start again if a list only grows", function()
+    fill("log", "list", numbered)
+    write_between_queries(function(count) assert(septum:list("log"):push(numbered(600 + count))) end)
+    assert_consecutive(assert(septum:list("log"):all()))
+  end)
+
+  it("in parts returns each member of a sorted set once while the scores change", function()
+    local board <const> = septum:sorted "board"
+    fill("board", "sorted", function(i) return { numbered(i), i } end)
+    for _, read in ipairs { board.all, function() return board:between(-1000, 1000) end } do
+      write_between_queries(function(count)
+        assert(board:put_all { [numbered(count)] = 900 + math.random(), [numbered(600 - count)] = -math.random() })
+      end)
+      local members <const> = assert(read(board))
+      table.sort(members)
+      assert_consecutive(members)
+      for i = 1, 100 do assert(board:put_all { [numbered(i)] = i, [numbered(600 - i)] = 600 - i }) end
+    end
+  end)
+
+  it("of a Redis stream selects its entries from one state", function()
+    local entries <const>, stream <const> = {}, septum:entries "events"
+    for i = 1, 600 do entries[i] = { id = i .. "-0", fields = { "n", numbered(i) } } end
+    assert(septum:put_collection("events", "stream", { entries = entries, state = "020001" }))
+    write_between_queries(function(count)
+      assert(shared.edit(stream, { { kind = "drop", key = stream.key_of(count .. "-0") } }))
+    end)
+    assert.equal("600-0", assert(stream:range(-1, -1))[1].id)
+    local all <const> = assert(stream:range(1, -1))
+    for i, entry in ipairs(all) do assert.equal(600 - #all + i .. "-0", entry.id) end
   end)
 
   it("in parts ends if each reply has one or two elements", function()

@@ -2,6 +2,7 @@
 
 local atomic_updates <const> = require "mycorrizal.mycel.atomic_updates"
 local list_argument <const> = require "mycorrizal.util.list_argument"
+local paging <const> = require "mycorrizal.mycel.collections.paging"
 local shared <const> = require "mycorrizal.mycel.collections.shared"
 local task <const> = require "mycorrizal.task"
 local value <const> = require "mycorrizal.util.value"
@@ -93,7 +94,7 @@ function Hash:del(fields, options) return shared.del(self, fields, options) end
 function Hash:all(options)
   local values_by_field = {}
   local ok, message, code =
-    shared.for_each(self, options, function(name, bytes) values_by_field[name] = value.decode(bytes) end)
+    paging.for_each(self, options, function(name, bytes) values_by_field[name] = value.decode(bytes) end)
   if not ok then return nil, message, code end
   return values_by_field
 end

@@ -1,6 +1,7 @@
 -- The list collection. Positions start at 1, as in Lua, and -1 is the last element.
 
 local list_argument <const> = require "mycorrizal.util.list_argument"
+local paging <const> = require "mycorrizal.mycel.collections.paging"
 local shared <const> = require "mycorrizal.mycel.collections.shared"
 local value <const> = require "mycorrizal.util.value"
 
@@ -131,7 +132,7 @@ end
 ---@return string? message
 ---@return string? code
 function List:range(first, last, options)
-  local items, message, code = shared.read_range(self, first or 1, last or -1, options)
+  local items, message, code = paging.read_range(self, first or 1, last or -1, options)
   if not items then return nil, message, code end
   for i, bytes in ipairs(items) do items[i] = value.decode(bytes) end
   return items

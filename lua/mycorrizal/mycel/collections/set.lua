@@ -1,5 +1,6 @@
 -- The set collection: unique string members, stored under one key.
 
+local paging <const> = require "mycorrizal.mycel.collections.paging"
 local shared <const> = require "mycorrizal.mycel.collections.shared"
 
 --- A set of unique members, as `septum:set()` returns it.
@@ -47,7 +48,7 @@ end
 ---@return string? code
 function Set:all(options)
   local members = {}
-  local ok, message, code = shared.for_each(self, options, function(member) members[#members + 1] = member end)
+  local ok, message, code = paging.for_each(self, options, function(member) members[#members + 1] = member end)
   if not ok then return nil, message, code end
   return members
 end

@@ -9,14 +9,13 @@ local text <const> = require "mycorrizal.text"
 
 local M <const> = {}
 
-local POSITION_MAX <const>, PAGE_OVERLAP <const> = 1 << 53, 16
-local REREADS_MAX <const> = 32 -- A read must end even if writers keep replacing all elements.
 local FULL_REPLY_SIZE <const> = 1024 * 1024 -- The primary adds no element to a reply of this size.
 
 --- The fields and methods that hashes, lists, sets and sorted sets have in common. A collection is created with its
 --- first element, and deleted with its last. The septum's `del`, `expire` and `put` work on its key as usual, but `get`
 --- fails with EINVAL, and `scan` returns an empty value. `pulse get` prints a collection as JSON, in which an infinite
 --- score is "inf" or "-inf", and a hash with a field that is not UTF-8 is a list of `[field, value]`.
+--- A read of more than 1 MiB fails with ECONFLICT if concurrent writes keep moving the elements.
 ---@class myco.container
 ---@field key string The key that holds the collection.
 ---@field kind string The type of the collection.
@@ -79,27 +78,6 @@ end
 -- Accepts one name or a list of names, and returns a list.
 function M.as_list(keys) return type(keys) == "table" and list_argument.check("members or fields", keys) or { keys } end
 
--- Reads all elements page by page, and calls callback(element, value) once for each. A concurrent write shifts the
--- positions, so the pages overlap, and one that does not begin with a known element is read again from further back.
-function M.for_each(self, options, callback)
-  local from_index, overlap, is_known, rereads = 0, 0, {}, 0
-  while true do
-    local elements, values, code = M.query(self, { from = from_index }, options)
-    if not elements then return nil, values, code end
-    if overlap > 0 and elements.place > 0 and not is_known[elements[1]] and rereads < REREADS_MAX then
-      from_index, overlap, rereads = math.max(elements.place - overlap, 0), 2 * overlap, rereads + 1
-    else
-      for i, element in ipairs(elements) do
-        if not is_known[element] then callback(element, values[i]) end
-        is_known[element] = true
-      end
-      if #elements == 0 or elements.place + #elements >= elements.total then return true end
-      overlap = math.min(#elements // 2, PAGE_OVERLAP)
-      from_index = elements.place + #elements - overlap
-    end
-  end
-end
-
 --- Returns the number of elements, or 0 if the key does not exist.
 ---@param options table? Options of the read. `timeout` is the time limit of the call. `fence` is a fencing token: see
 --- the section `fence`.
@@ -126,26 +104,6 @@ function M.del(self, keys, options)
   local elements, message, code = M.edit(self, edits, options)
   if not elements then return nil, message, code end
   return elements.before - elements.total
-end
-
--- Returns the elements at positions `first` to `last`, and their values. Position 0 follows -1, so it is past the end.
--- The primary resolves a negative position, so a range that fits one reply shows one state of the collection.
-function M.read_range(self, first, last, options)
-  first = first == 0 and POSITION_MAX or math.max(math.min(first, POSITION_MAX), -POSITION_MAX)
-  last = last == 0 and -1 or math.min(last, POSITION_MAX)
-  local count_max <const> = (first < 0) == (last < 0) and last - first + 1 or first < 0 and last
-  local query = { from = first > 0 and first - 1 or first, max = count_max and math.max(count_max, 1) or 0 }
-  local result, scores = {}, {}
-  repeat
-    local elements, values, code = M.query(self, query, options)
-    if not elements then return nil, values, code end
-    last = last < 0 and math.max(elements.total + last + 1, 0) or math.min(last, elements.total)
-    local count <const> = math.min(#elements, last - elements.place)
-    table.move(elements, 1, count, #result + 1, result)
-    table.move(values, 1, count, #scores + 1, scores)
-    query = { from = elements.place + count, max = last - elements.place - count }
-  until count <= 0 or query.max == 0
-  return result, scores
 end
 
 return M

@@ -1,5 +1,6 @@
 -- The sorted set collection: unique members, ordered by their scores.
 
+local paging <const> = require "mycorrizal.mycel.collections.paging"
 local shared <const> = require "mycorrizal.mycel.collections.shared"
 
 --- A set whose members are ordered by score, as `septum:sorted()` returns it.
@@ -61,7 +62,7 @@ end
 ---@return string[]? members the members
 ---@return number[]|string scores their scores, or the error message
 ---@return string? code
-function Sorted:range(first, last, options) return shared.read_range(self, first or 1, last or -1, options) end
+function Sorted:range(first, last, options) return paging.read_range(self, first or 1, last or -1, options) end
 
 --- Returns all members and their scores as two lists, like `range()`.
 function Sorted:all(options) return self:range(1, -1, options) end
@@ -76,17 +77,12 @@ function Sorted:all(options) return self:range(1, -1, options) end
 ---@return number[]|string scores their scores, or the error message
 ---@return string? code
 function Sorted:between(low, high, limit, options)
-  if limit == -1 then limit = nil end -- As in Redis.
+  if limit == -1 or limit == 0 then limit = nil end -- -1 is as in Redis.
   if high == nil then low, high = low or -math.huge, math.huge end -- With only `high`, the range starts at 0.
-  local members, scores = {}, {}
-  repeat
-    local query <const> = { low = low, high = high, from = #members, max = limit and limit - #members or 0 }
-    local elements, page_scores, code = shared.query(self, query, options)
-    if not elements then return nil, page_scores, code end
-    table.move(elements, 1, #elements, #members + 1, members)
-    table.move(page_scores, 1, #page_scores, #scores + 1, scores)
-  until not elements.is_full or limit and #members >= limit
-  return members, scores
+  return paging.select(self, { low = low, high = tonumber(high) or high, max = limit }, function(page)
+    local count_max <const> = page.is_full and (tonumber(limit) or page.total) or #page
+    return page.place, page.place + math.min(count_max, page.total - page.place)
+  end, options)
 end
 
 local function pop_at_index(self, index, options)

@@ -1,5 +1,6 @@
 -- Reads the Redis streams that clients create with XADD. modules/redis/engine/stream_storage.h describes their storage.
 
+local paging <const> = require "mycorrizal.mycel.collections.paging"
 local shared <const> = require "mycorrizal.mycel.collections.shared"
 local text <const> = require "mycorrizal.text"
 
@@ -108,12 +109,10 @@ end
 ---@return string? message
 ---@return string? code
 function Entries:range(first, last, options)
-  local entry_count, message, code = self:count(options)
-  if not entry_count then return nil, message, code end
-  first, last = first > 0 and first or entry_count + first + 1,
-    last > 0 and math.min(last, entry_count) or entry_count + last + 1
-  if last < 1 then return {} end
-  local keys, values, error_code = shared.read_range(self, math.max(first, 1), last, options)
+  local keys, values, error_code = paging.select(self, { keys = { HEAD_KEY } }, function(head)
+    local count <const> = head.place
+    return math.max(first > 0 and first - 1 or count + first, 0), math.min(last > 0 and last or count + last + 1, count)
+  end, options)
   if not keys then return nil, values, error_code end
   local entries <const> = {}
   for i, key in ipairs(keys) do entries[#entries + 1] = decode_entry(key, values[i]) end
@@ -128,7 +127,7 @@ end
 ---@return string? code
 function Entries:all(options)
   local entries <const>, state <const> = {}, {}
-  local ok, message, code = shared.for_each(self, options, function(key, bytes)
+  local ok, message, code = paging.for_each(self, options, function(key, bytes)
     local entry <const> = decode_entry(key, bytes)
     if entry then entries[#entries + 1] = entry else table.move({ key, bytes }, 1, 2, #state + 1, state) end
   end)

@@ -36,6 +36,26 @@ describe("collections in a septum", function()
     assert.equal(0, set:count())
   end)
 
+  local function count_warnings(fn)
+    local core <const> = require "mycorrizal.core"
+    local report, count = core.report, 0
+    local _ <close> = setmetatable({}, { __close = function() core.report = report end })
+    core.report = function() count = count + 1 end
+    for _ = 1, 2 do fn() end
+    return count
+  end
+
+  it("warn once of nil as a value or a score, and as the result of a transaction", function()
+    assert.equal(5, count_warnings(function()
+      septum:hash("nil-hash"):put("a", nil)
+      septum:sorted("nil-sorted"):put("a", nil)
+      septum:list("nil-list"):push(nil)
+      septum:list("nil-list"):insert(1, nil)
+      assert.is_number(septum:transaction("nil-key", function(tx) return tx:get "nil-key" end))
+      assert.is_number(septum:transaction("nil-key", function() end))
+    end))
+  end)
+
   it("ignore nil as a value or a score", function()
     assert.is_false(septum:hash("nil-hash"):put("a", nil))
     assert.is_false(septum:sorted("nil-sorted"):put("a", nil))

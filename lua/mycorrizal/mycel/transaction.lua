@@ -13,15 +13,14 @@ local scheduler <const> = require "mycorrizal.util.scheduler"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
 local value <const> = require "mycorrizal.util.value"
+local warn_once <const> = require "mycorrizal.util.warn_once"
 
 local check <const> = known("a commit", { "fence" }, { "timeout" }, { "ttl", "keep_ttl" })
-
 local ATTEMPTS_MAX <const>, CHANGES_MAX <const> = 100, 1024
 
 local function commit(septum, list, items, options)
-  local timeout_ms = text.optional_ms(options, "timeout")
   local name, epoch = fence.of(options)
-  return task.await(core.commit, septum.handle, list, timeout_ms, name, epoch, items)
+  return task.await(core.commit, septum.handle, list, text.optional_ms(options, "timeout"), name, epoch, items)
 end
 
 -- Returns the first change that caused the rejection, or nil if all were applied.
@@ -259,7 +258,9 @@ local function try_once(self, anchor, body)
   if version == false then return nil end
   if not version then return table.pack(nil, message, code) end
   if reason then return table.pack(nil, reason, reason_code) end
-  return returned[1] == nil and returned[2] == nil and table.pack(version) or returned
+  if returned[1] ~= nil or returned[2] ~= nil then return returned end
+  if returned.n > 0 then warn_once "a transaction returns the version in place of nil: return the result in a table" end
+  return table.pack(version)
 end
 
 --- Adds the methods below to the septum class.

@@ -4,8 +4,7 @@
 
 local call_site <const> = require "mycorrizal.util.call_site"
 local core <const> = require "mycorrizal.core"
-
-local WARNINGS_MAX <const> = 1000 -- Bounds the table of logged warnings, because reloaded code has new call sites.
+local warn_once <const> = require "mycorrizal.util.warn_once"
 
 -- Options that make a write conditional. A call that does not support one raises an error instead of writing anyway.
 local CONDITIONAL_WRITE_OPTIONS <const> = { "if_version", "if_absent", "if_present", "if_next", "fence" }
@@ -14,16 +13,6 @@ local CONDITIONAL_WRITE_OPTIONS <const> = { "if_version", "if_absent", "if_prese
 -- prefix. The test is strict because an unknown name may be a valid option of another call.
 local function is_misspelt(name, distance, suggestion)
   return distance * 3 <= math.max(#name, #suggestion) or #name > 3 and suggestion:sub(1, #name) == name
-end
-
-local logged_warning_set, warning_count = {}, 0
-
-local function warn_once(location, message)
-  local key = location .. message
-  if logged_warning_set[key] then return end
-  if warning_count >= WARNINGS_MAX then logged_warning_set, warning_count = {}, 0 end
-  logged_warning_set[key], warning_count = true, warning_count + 1
-  core.report(("%s: %s"):format(location, message))
 end
 
 --- Returns the function that checks the options of one call. For example:
@@ -45,11 +34,11 @@ return function(call, critical, other_options, unsupported)
   return function(options)
     if not options then return end
     if type(options) ~= "table" then
-      return warn_once(call_site(), ("%s takes a table of options, not a %s"):format(call, type(options)))
+      return warn_once(("%s takes a table of options, not a %s"):format(call, type(options)))
     end
     for name, value in next, options do
       if not is_known[name] then
-        local location <const>, level <const> = call_site()
+        local _, level <const> = call_site()
         if is_unsupported[name] and value and not (name == "if_version" and value == 0) then
           error(("%s does not support the option %s, so nothing was changed; remove the option")
             :format(call, name), level)
@@ -58,7 +47,7 @@ return function(call, critical, other_options, unsupported)
         if is_critical[suggestion] and is_misspelt(tostring(name), distance, suggestion) then
           error(("%s has no option %s: did you mean %s?"):format(call, name, suggestion), level)
         end
-        warn_once(location, ("%s has no option %s: %s"):format(
+        warn_once(("%s has no option %s: %s"):format(
           call, name, suggestion and ("did you mean %s?")
             :format(suggestion) or "valid options are " .. table.concat(known_names, ", ")))
       end

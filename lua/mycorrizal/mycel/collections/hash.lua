@@ -6,6 +6,7 @@ local paging <const> = require "mycorrizal.mycel.collections.paging"
 local shared <const> = require "mycorrizal.mycel.collections.shared"
 local task <const> = require "mycorrizal.task"
 local value <const> = require "mycorrizal.util.value"
+local warn_once <const> = require "mycorrizal.util.warn_once"
 
 local ATTEMPTS_MAX <const> = 100
 
@@ -13,7 +14,7 @@ local ATTEMPTS_MAX <const> = 100
 ---@class myco.hash: myco.container
 local Hash <const> = setmetatable({}, { __index = shared.Container })
 
---- Sets a field. Returns true if the field is new.
+--- Sets a field. Returns true if the field is new. A value of nil changes nothing, and logs a warning.
 ---@param field string The name of the field.
 ---@param item any The value to store.
 ---@param options myco.change.options? Options of the write: see `change.options`.
@@ -21,6 +22,7 @@ local Hash <const> = setmetatable({}, { __index = shared.Container })
 ---@return string? message
 ---@return string? code
 function Hash:put(field, item, options)
+  if item == nil then warn_once "hash:put() ignores nil, so the field keeps its value: to delete it, call del()" end
   local added_count, message, code = self:put_all({ [field] = item }, options)
   if not added_count then return nil, message, code end
   return added_count > 0

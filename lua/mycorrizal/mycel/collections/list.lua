@@ -4,6 +4,7 @@ local list_argument <const> = require "mycorrizal.util.list_argument"
 local paging <const> = require "mycorrizal.mycel.collections.paging"
 local shared <const> = require "mycorrizal.mycel.collections.shared"
 local value <const> = require "mycorrizal.util.value"
+local warn_once <const> = require "mycorrizal.util.warn_once"
 
 --- A list of values, as `septum:list()` returns it.
 ---@class myco.list: myco.container
@@ -21,13 +22,18 @@ local function insert_all(self, items, position, options)
   return elements.total
 end
 
+local function insert_one(self, item, position, options)
+  if item == nil then warn_once "a list cannot hold nil, so nothing was added" end
+  return insert_all(self, { item }, position, options)
+end
+
 --- Appends a value to the list. Returns the new length.
 ---@param item any The value to store.
 ---@param options myco.change.options? Options of the write: see `change.options`.
 ---@return integer?
 ---@return string? message
 ---@return string? code
-function List:push(item, options) return insert_all(self, { item }, -1, options) end
+function List:push(item, options) return insert_one(self, item, -1, options) end
 
 --- Appends several values atomically. Returns the new length.
 ---@param items any[] The values to append, in order.
@@ -43,7 +49,7 @@ function List:push_all(items, options) return insert_all(self, list_argument.che
 ---@return integer? length the new length of the list
 ---@return string? message
 ---@return string? code
-function List:push_first(item, options) return insert_all(self, { item }, 0, options) end
+function List:push_first(item, options) return insert_one(self, item, 0, options) end
 
 --- Inserts a value at the given position. Position 1 is the start of the list, and -1 is the end.
 ---@param position integer A position in the list. 1 is the first, and -1 is the last.
@@ -52,7 +58,7 @@ function List:push_first(item, options) return insert_all(self, { item }, 0, opt
 ---@return integer? length the new length of the list
 ---@return string? message
 ---@return string? code
-function List:insert(position, item, options) return insert_all(self, { item }, shared.to_index(position), options) end
+function List:insert(position, item, options) return insert_one(self, item, shared.to_index(position), options) end
 
 local function remove_range(self, position, count, options)
   local elements, message, code = shared.edit(self, { { kind = "remove", place = position, count = count } }, options)

@@ -2,6 +2,7 @@
 
 local paging <const> = require "mycorrizal.mycel.collections.paging"
 local shared <const> = require "mycorrizal.mycel.collections.shared"
+local warn_once <const> = require "mycorrizal.util.warn_once"
 
 --- A set whose members are ordered by score, as `septum:sorted()` returns it.
 ---@class myco.sorted: myco.container
@@ -15,6 +16,7 @@ local Sorted <const> = setmetatable({}, { __index = shared.Container })
 ---@return string? message
 ---@return string? code
 function Sorted:put(member, score, options)
+  if score == nil then warn_once "sorted:put() ignores a score of nil: to delete the member, call del()" end
   local added_count, message, code = self:put_all({ [member] = score }, options)
   if not added_count then return nil, message, code end
   return added_count > 0

@@ -72,6 +72,14 @@ describe("a read of a collection", function()
     assert.is_true(table.concat(items, "", 2, 7) == table.concat(list:range(-7, 7)))
   end)
 
+  it("raises an error for a removed value that did not fit the reply", function()
+    local list <const> = septum:list("batch")
+    for i = 1, 5 do assert(list:push(i .. ("x"):rep(400000))) end
+    local removed <const> = assert(list:remove(1, 9))
+    assert.same({ 5, "3", nil }, { #removed, removed[3]:sub(1, 1), removed[6] })
+    assert.error_matches(function() return table.concat(removed) end, "only the first 1 MiB")
+  end)
+
   it("by score returns each member once", function()
     local ranks <const> = septum:sorted("ranks")
     assert(ranks:put_all { a = 5, b = 6 })

@@ -64,7 +64,18 @@ local function remove_range(self, position, count, options)
   local elements, message, code = shared.edit(self, { { kind = "remove", place = position, count = count } }, options)
   if not elements then return nil, message, code end
   for i, bytes in ipairs(elements) do elements[i] = value.decode(bytes) end
-  return table.move(elements, 1, #elements, 1, {})
+  local items <const> = table.move(elements, 1, #elements, 1, {})
+  local removed_count <const> = elements.before - elements.total
+  if #items == removed_count then return items end
+  -- A program that only trims the list must not fail, so the error is raised when it asks for a missing value.
+  return setmetatable(items, {
+    __len = function() return removed_count end,
+    __index = function(_, i)
+      if math.type(i) ~= "integer" or i < 1 or i > removed_count then return nil end
+      error(("list:remove() has removed %d values from '%s', but can return only the first 1 MiB of them: remove fewer "
+        .. "at a time"):format(removed_count, self.key), 2)
+    end,
+  })
 end
 
 local function remove_at_position(self, position, options)
@@ -88,7 +99,8 @@ function List:pop(options) return remove_at_position(self, -1, options) end
 function List:pop_first(options) return remove_at_position(self, 0, options) end
 
 --- Removes `count` values, starting at a position. A negative position counts from the end of the list. With a negative
---- position, the removed range ends at that position instead of starting there.
+--- position, the removed range ends at that position instead of starting there. The result has only the first 1 MiB of
+--- the values, and raises an error if you read another.
 ---@param position integer A position in the list. 1 is the first, and -1 is the last.
 ---@param count integer? Number of values to remove. (default: 1)
 ---@param options myco.change.options? Options of the write: see `change.options`.

@@ -30,6 +30,7 @@ local text <const> = require "mycorrizal.text"
 ---@field private parent_joiners integer? How many of its joiners are its parent, or descend from that.
 ---@field private has_lost_child boolean? Its cancellation has ended a child that it did not wait for.
 ---@field private joined boolean? Its error is not reported, because other code handles it.
+---@field private fails_by_itself boolean? Its error is not the result of a cancellation.
 ---@field private has_written boolean? It or a descendant has started a write.
 ---@field private aborted string? The message of the abort that ended it, or a task that it waited for.
 ---@field private shields integer
@@ -119,7 +120,7 @@ local function report_unfinished(task)
   elseif (task.joiners or 0) > 0 then
     return
   elseif parent then
-    parent.failure = parent.failure or task
+    parent.failure, parent.fails_by_itself = parent.failure or task, parent.fails_by_itself or not parent.cancelled
     parent:cancel()
   else
     resources.run_as(task, M.on_error, task.traceback or tostring(task.error))
@@ -183,7 +184,10 @@ local function body(task, fn, ...)
     if not task.aborted and not task.guard then cooldown.begin() end
     task.aborted, results = aborted, { false, { message = aborted:match "[^\n]*", traceback = aborted } }
   end
-  if not results[1] then cancel_children(task) end
+  if not results[1] then
+    task.fails_by_itself = task.fails_by_itself or not task.cancelled
+    cancel_children(task)
+  end
   -- Yielding ends an abort, and keeps a series of handlers from holding the event loop.
   if (aborted or task.joined and core.is_loop_held()) and coroutine.isyieldable() then scheduler.pass(task) end
   finish(task, results)
@@ -263,7 +267,10 @@ function M.try(fn, ...)
   body(child, fn, ...)
   state.current = parent
   if child.aborted then inherit_abort(child) end
-  if child.status ~= "failed" then check_cancelled(parent) end -- A cancellation must not hide an error.
+  -- A cancellation must not hide an error or a resource.
+  if parent.cancelled and child.status ~= "failed" and not scheduler.has_resource(child) then
+    check_cancelled(parent)
+  end
   return child
 end
 
@@ -328,36 +335,11 @@ function Task:result()
   return table.unpack(self.results, 1, self.results.n)
 end
 
--- If the joiner is cancelled alone, nobody waits for the task any longer, so its error must be reported.
-local Join <const> = {
-  __close = function(join)
-    local task <const> = join.task
-    if task.status ~= "running" or task.cancelled then return end
-    task.joiners = task.joiners - 1
-    if join.is_by_parent then task.parent_joiners = task.parent_joiners - 1 end
-    for i = #task.on_end, 1, -1 do
-      if task.on_end[i] == join.callback then return table.remove(task.on_end, i) end
-    end
-  end,
-}
-
-local function start_join(join, callback)
-  join.callback = callback
-  table.insert(join.task.on_end, callback)
-  return true
-end
-
---- Waits until the task has finished, and returns the same results as task:result().
+--- Waits until the task has finished, and returns the same results as task:result(). If the caller is cancelled just
+--- after that, it still receives an error or a closable result such as a lock, and stops at its next wait.
 ---@return any ... the results of the task's function
 function Task:join()
-  if self.status == "running" then
-    local joiner = waiting_task() -- The parent may join through a child of its own, as in deadline().
-    while joiner and joiner ~= self.parent do joiner = joiner.parent end
-    if joiner then self.parent_joiners = (self.parent_joiners or 0) + 1 end
-    self.joiners = (self.joiners or 0) + 1
-    local join <close> = setmetatable({ task = self, is_by_parent = joiner ~= nil }, Join)
-    scheduler.await(start_join, join)
-  end
+  if self.status == "running" then scheduler.join(self) end
   if self.aborted then inherit_abort(self) end
   return self:result()
 end

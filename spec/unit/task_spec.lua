@@ -15,6 +15,54 @@ describe("a Lua task", function()
     assert.same({ mine = true }, raised)
   end)
 
+  -- Runs body(cancel_soon) in a task. cancel_soon() cancels it after the caller has ended, and before a joiner resumes.
+  local function run_and_cancel(body)
+    local parent
+    parent = task.start(body, function() loop.defer(parent.cancel, parent) end)
+    parent.joined = true
+    pcall(parent.join, parent)
+    return parent
+  end
+
+  it("reports the error of a joined child that failed just before the cancellation", function()
+    for _, has_slow_child in ipairs { false, true } do
+      local parent <const> = run_and_cancel(function(cancel_soon)
+        task.deadline("1h", function()
+          if has_slow_child then task.spawn(task.shield, task.sleep, "5ms") end
+          task.yield()
+          cancel_soon()
+          error("boom", 0)
+        end)
+      end)
+      assert.same({ "failed", "boom" }, { parent.status, parent.error })
+    end
+  end)
+
+  it("stays cancelled if the cancellation makes a joined child fail", function()
+    assert.equal("cancelled", run_and_cancel(function(cancel_soon)
+      task.deadline("1h", function()
+        cancel_soon()
+        error(tostring(select(2, pcall(task.sleep, "1h"))))
+      end)
+    end).status)
+  end)
+
+  it("receives a resource, but no other result, from a child that ended just before the cancellation", function()
+    local is_closed, has_continued
+    local parent <const> = run_and_cancel(function(cancel_soon)
+      local _ <close> = task.try(task.deadline, "1h", task.deadline, "1h", function()
+        cancel_soon()
+        return setmetatable({}, { __close = function() is_closed = true end })
+      end):result()
+      task.sleep "1h"
+    end)
+    run_and_cancel(function(cancel_soon)
+      task.deadline("1h", cancel_soon)
+      has_continued = true
+    end)
+    assert.same({ "cancelled", true, nil }, { parent.status, is_closed, has_continued })
+  end)
+
   it("raises an out-of-memory error in the task that joins it", function()
     local large = task.spawn(string.rep, "x", 1 << 30)
     assert.same({ false, "not enough memory" }, { pcall(large.join, large) })

@@ -255,4 +255,53 @@ function M.await(start, ...)
   return finish_wait(task, yield(WAIT))
 end
 
+-- ── Joining ──
+
+-- If the joiner is cancelled, nobody waits for the task any longer. So an error must be reported, unless the same
+-- cancellation has caused it.
+local Join <const> = {
+  __close = function(join)
+    local task <const> = join.task
+    if task.status ~= "running" or task.cancelled and not task.fails_by_itself then return end
+    task.joiners = task.joiners - 1
+    if join.is_by_parent then task.parent_joiners = task.parent_joiners - 1 end
+    for i = #task.on_end, 1, -1 do
+      if task.on_end[i] == join.callback then return table.remove(task.on_end, i) end
+    end
+  end,
+}
+
+local function start_join(join, callback)
+  join.callback = callback
+  table.insert(join.task.on_end, callback)
+  return true
+end
+
+--- Returns whether a task has returned a value that its receiver must close.
+---@param task any
+---@return boolean
+function M.has_resource(task)
+  for i = 1, task.results and task.results.n or 0 do
+    local class <const> = debug.getmetatable(task.results[i])
+    if class and rawget(class, "__close") then return true end
+  end
+  return false
+end
+
+--- Waits for the end of a running task. A cancellation is left to the next wait if it would drop the task's own error
+--- or a resource.
+---@param task any
+function M.join(task)
+  local joiner = M.waiting_task() -- The parent may join through a child of its own, as in deadline().
+  while joiner and joiner ~= task.parent do joiner = joiner.parent end
+  if joiner then task.parent_joiners = (task.parent_joiners or 0) + 1 end
+  task.joiners = (task.joiners or 0) + 1
+  local join <close> = setmetatable({ task = task, is_by_parent = joiner ~= nil }, Join)
+  local ok <const>, raised <const> = pcall(M.await, start_join, join)
+  if ok or raised == M.CANCELED and (task.status == "failed" and task.fails_by_itself or M.has_resource(task)) then
+    return
+  end
+  error(raised, 0)
+end
+
 return M

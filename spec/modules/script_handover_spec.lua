@@ -340,7 +340,20 @@ describe("a reloaded script", function()
     end)
   end
 
+  it("closes a resource that its state reaches only through a class, and logs that", function()
+    script:open([[
+      local core, Class = require "mycorrizal.core", { method = print }
+      local report = core.report
+      core.report = function(line) node.reported, core.report = line, report end
+      Class.__index, Class.subscription = Class, assert(node.cytoplasm:subscribe("old", function() return true end))]],
+      "return setmetatable({}, Class)")
+    script:reload ""
+    assert.matches("closing .*old.* only through a metatable", script:eval "node.reported")
+    assert.is_nil((script:ask "old"))
+  end)
+
   for how, state in pairs {
+    ["inherited fields"] = "setmetatable({}, { __index = setmetatable({}, { __index = { kept = kept } }) })",
     ["a field named belongs_to"] = "{ belongs_to = kept }",
     ["a row with the field names of a task"] = "{ { belongs_to = 'acme', co = 'DE', waiter = kept } }",
     ["a strict object"] = "setmetatable({ kept, belongs_to = false }, { __index = function() error 'no field' end })",

@@ -1,6 +1,7 @@
 -- Ends one run of a script or module: lets it finish its work, calls its stop(), and closes what it owns.
 
 local cooldown <const> = require "mycorrizal.util.cooldown"
+local core <const> = require "mycorrizal.core"
 local deferred_replies <const> = require "mycorrizal.cytoplasm.deferred_replies"
 local handovers <const> = require "mycorrizal.cytoplasm.handover"
 local loop <const> = require "mycorrizal.io.loop"
@@ -115,17 +116,17 @@ local function search_from(root, running, run, replaceable)
   if root == nil then return function() return false end end
   local _ <close>, search <const> = cooldown.pause(run.owner), require "mycorrizal.modules.state_resources"
   local _ <close> = cooldown.pause(running.state_owner)
-  local is_reachable <const> = search(root, running.node, run.version, replaceable)
+  local is_reachable <const>, add_classes <const> = search(root, running.node, run.version, replaceable)
   return function(object)
     local user <const> = session_resources.user_of(object) or session_resources.waiter_of(object)
     return object ~= run.task and (is_reachable(object.luv_handle or object) or user and is_reachable(user))
-  end
+  end, add_classes
 end
 
 -- The resources in the state get an owner that outlasts the runs, so that a failed start does not close them.
 local function keep_state_resources(running, run)
   local handlers <const>, used_by_handlers <const> = {}, {}
-  local is_in_state <const> = search_from(running.state, running, run, handlers)
+  local is_in_state <const>, add_classes <const> = search_from(running.state, running, run, handlers)
   local is_in_handlers <const> = search_from(handlers[1] and handlers, running, run)
   for _, owner in ipairs { running.state_owner, run.owner } do
     for _, object in ipairs(session_resources.list(owner)) do
@@ -139,6 +140,14 @@ local function keep_state_resources(running, run)
   for _, object in ipairs(session_resources.list(running.state_owner)) do
     if object.is_busy then object:resume() end
     if object.blocks_next_run then session_resources.transfer(object, run.owner) end -- The run's end cancels it.
+  end
+  if not add_classes then return end
+  add_classes()
+  for _, object in ipairs(session_resources.list(run.owner)) do
+    if is_in_state(object) and not object.blocks_next_run then
+      core.report(("module %s: closing %s, which its state reaches only through a metatable; to keep it open, put it "
+        .. "in a field of the state"):format(running.name, object))
+    end
   end
 end
 

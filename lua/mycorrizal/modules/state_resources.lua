@@ -1,7 +1,11 @@
 -- Finds what is reachable from the state that a script's stop() returns: through tables, the upvalues of the script's
--- functions, and the variables of its tasks. The search never passes through the node, the library, metatables or the
--- script's globals, from which everything is reachable. A resource's class can name a `replaceable_field`, with
--- handlers that a later version may replace, such as HTTP routes. Those are searched separately.
+-- functions, and the variables of its tasks. The search never passes through the node, the library or the script's
+-- globals, from which everything is reachable. A resource's class can name a `replaceable_field`, with handlers that a
+-- later version may replace, such as HTTP routes. Those are searched separately.
+--
+-- An `__index` table without functions is data of the state. Any other metatable is a class, which typically reaches
+-- all variables of its file, and would keep old subscriptions open beside the new ones. Classes are searched last, and
+-- only for a warning.
 --
 -- The state may fill the Lua state's memory. So the search marks addresses in a bitmap, keeps its queue in small
 -- blocks, and visits a large table in parts.
@@ -80,6 +84,15 @@ local function add_variables(search, running)
   end
 end
 
+local function add_metatable(search, metatable)
+  if search.metatables[metatable] then return end
+  local fields <const> = rawget(metatable, "__index")
+  local is_data = type(fields) == "table"
+  for _, field in next, is_data and fields or {} do is_data = is_data and type(field) ~= "function" end
+  if is_data then add(search, fields) end
+  search.metatables[metatable] = true
+end
+
 -- The rest of a large table: { table, last visited key }.
 local Remainder <const> = {}
 
@@ -91,6 +104,8 @@ local function add_entries(search, container, after, depth, count)
     enqueue(search, container)
     return count
   end
+  local metatable <const> = not is_resource and debug.getmetatable(container)
+  if metatable then add_metatable(search, metatable) end
   local replaceable <const> = is_resource and search.replaceable and rawget(container, container.replaceable_field)
   if replaceable and mark(search, replaceable) then table.insert(search.replaceable, replaceable) end
   for key, item in next, container, after do
@@ -131,20 +146,11 @@ local function visit(search, value)
   return 10
 end
 
---- Returns a function that tells whether an object is reachable. Call it in a task.
----@param state any
----@param node myco.node
----@param version myco.module_version
----@param replaceable table[]? If given, it collects the replaceable fields, and the search skips them.
----@return fun(object: any): boolean
-return function(state, node, version, replaceable)
+-- Visits the keys of `roots`, and all that they reach.
+local function visit_all(search, roots)
   local block, at, count = {}, 1, 0
-  local search <const> = { version = version, marks = {}, last_block = block, replaceable = replaceable }
-  mark(search, node)
-  for _, shared in ipairs { node, package.loaded } do
-    for _, value in next, shared do mark(search, value) end
-  end
-  add(search, state)
+  search.last_block = block
+  for root in next, roots do add(search, root) end
   while block and block[at] do
     count, at = count + 2 + visit(search, block[at]), at + 1
     if at > BLOCK_LENGTH then block, at = block.next, 1 end
@@ -153,8 +159,31 @@ return function(state, node, version, replaceable)
       task.yield()
     end
   end
+end
+
+--- Returns a function that tells whether an object is reachable, and one that extends the search to the classes that
+--- it has met. Call both in a task.
+---@param state any
+---@param node myco.node
+---@param version myco.module_version
+---@param replaceable table[]? If given, it collects the replaceable fields, and the search skips them.
+---@return fun(object: any): boolean
+---@return fun()
+return function(state, node, version, replaceable)
+  local search <const> = { version = version, marks = {}, metatables = {}, replaceable = replaceable }
+  mark(search, node)
+  for _, shared in ipairs { node, package.loaded } do
+    for _, value in next, shared do mark(search, value) end
+  end
+  visit_all(search, HAS_IDENTITY[type(state)] and { [state] = true } or {})
   return function(object)
     local index <const>, bit <const> = locate_bit(object)
     return (search.marks[index] or 0) & bit ~= 0
+  end, function()
+    while next(search.metatables) do
+      local metatables <const> = search.metatables
+      search.metatables = {}
+      visit_all(search, metatables)
+    end
   end
 end

@@ -144,7 +144,7 @@ local function keep_state_resources(running, run)
   if not add_classes then return end
   add_classes()
   for _, object in ipairs(session_resources.list(run.owner)) do
-    if is_in_state(object) and not object.blocks_next_run then
+    if object.belongs_to == run.owner and not object.blocks_next_run and is_in_state(object) then
       core.report(("module %s: closing %s, which its state reaches only through a metatable; to keep it open, put it "
         .. "in a field of the state"):format(running.name, object))
     end

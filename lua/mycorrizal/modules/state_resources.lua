@@ -20,6 +20,7 @@ local HAS_IDENTITY <const> = { table = true, ["function"] = true, userdata = tru
 local VALUES_PER_TURN <const> = 20000
 local BLOCK_LENGTH <const> = 1024
 local DEPTH_MAX <const> = 8
+local METATABLES_MAX <const> = 4096 -- Each object of a large state can have its own.
 
 local address <const>, rawget <const>, type <const> = core.address, rawget, type
 
@@ -27,6 +28,11 @@ local address <const>, rawget <const>, type <const> = core.address, rawget, type
 local function locate_bit(value)
   local position <const> = address(value) >> 5
   return position >> 6, 1 << (position & 63)
+end
+
+local function is_marked(search, value)
+  local index <const>, bit <const> = locate_bit(value)
+  return (search.marks[index] or 0) & bit ~= 0
 end
 
 -- Returns whether the value was not marked before.
@@ -84,13 +90,19 @@ local function add_variables(search, running)
   end
 end
 
+local function holds_only_data(fields)
+  for _, field in next, fields do
+    if type(field) == "function" then return false end
+  end
+  return true
+end
+
 local function add_metatable(search, metatable)
   if search.metatables[metatable] then return end
   local fields <const> = rawget(metatable, "__index")
-  local is_data = type(fields) == "table"
-  for _, field in next, is_data and fields or {} do is_data = is_data and type(field) ~= "function" end
-  if is_data then add(search, fields) end
-  search.metatables[metatable] = true
+  if type(fields) == "table" and (is_marked(search, fields) or holds_only_data(fields)) then add(search, fields) end
+  if search.metatable_count == METATABLES_MAX then return end
+  search.metatables[metatable], search.metatable_count = true, search.metatable_count + 1
 end
 
 -- The rest of a large table: { table, last visited key }.
@@ -170,16 +182,16 @@ end
 ---@return fun(object: any): boolean
 ---@return fun()
 return function(state, node, version, replaceable)
-  local search <const> = { version = version, marks = {}, metatables = {}, replaceable = replaceable }
+  local search <const> = {
+    version = version, marks = {}, metatables = {}, metatable_count = 0, replaceable = replaceable,
+  }
   mark(search, node)
   for _, shared in ipairs { node, package.loaded } do
     for _, value in next, shared do mark(search, value) end
   end
   visit_all(search, HAS_IDENTITY[type(state)] and { [state] = true } or {})
-  return function(object)
-    local index <const>, bit <const> = locate_bit(object)
-    return (search.marks[index] or 0) & bit ~= 0
-  end, function()
+  return function(object) return is_marked(search, object) end, function()
+    search.replaceable = nil
     while next(search.metatables) do
       local metatables <const> = search.metatables
       search.metatables = {}

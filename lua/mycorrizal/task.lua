@@ -28,6 +28,7 @@ local text <const> = require "mycorrizal.text"
 ---@field private cancelled string? The reason.
 ---@field private is_cancelled_by_parent boolean?
 ---@field private parent_joiners integer? How many of its joiners are its parent, or descend from that.
+---@field private cancelled_joiners integer? How many of its joiners have left after its cancellation.
 ---@field private has_lost_child boolean? Its cancellation has ended a child that it did not wait for.
 ---@field private joined boolean? Its error is not reported, because other code handles it.
 ---@field private fails_by_itself boolean? Its error is not the result of a cancellation.
@@ -117,10 +118,11 @@ local function report_unfinished(task)
   if task.joined then return end
   if task.status == "cancelled" then
     if task.is_cancelled_by_parent and (task.parent_joiners or 0) == 0 then parent.has_lost_child = true end
-  elseif (task.joiners or 0) > 0 then
+  elseif (task.joiners or 0) > (task.fails_by_itself and task.cancelled_joiners or 0) then
     return
   elseif parent then
-    parent.failure, parent.fails_by_itself = parent.failure or task, parent.fails_by_itself or not parent.cancelled
+    parent.failure = parent.failure or task
+    parent.fails_by_itself = parent.fails_by_itself or task.fails_by_itself or not parent.cancelled
     parent:cancel()
   else
     resources.run_as(task, M.on_error, task.traceback or tostring(task.error))

@@ -27,7 +27,7 @@ describe("a Lua task", function()
   it("reports the error of a joined child that failed just before the cancellation", function()
     for _, has_slow_child in ipairs { false, true } do
       local parent <const> = run_and_cancel(function(cancel_soon)
-        task.deadline("1h", function()
+        task.deadline("1h", task.deadline, "1h", function()
           if has_slow_child then task.spawn(task.shield, task.sleep, "5ms") end
           task.yield()
           cancel_soon()

@@ -257,12 +257,16 @@ end
 
 -- ── Joining ──
 
--- If the joiner is cancelled, nobody waits for the task any longer. So an error must be reported, unless the same
--- cancellation has caused it.
+-- If the joiner is cancelled, nobody waits for the task any longer. So an error must be reported, unless the task's
+-- own cancellation has caused it.
 local Join <const> = {
   __close = function(join)
     local task <const> = join.task
-    if task.status ~= "running" or task.cancelled and not task.fails_by_itself then return end
+    if task.status ~= "running" then return end
+    if task.cancelled then
+      task.cancelled_joiners = (task.cancelled_joiners or 0) + 1
+      return
+    end
     task.joiners = task.joiners - 1
     if join.is_by_parent then task.parent_joiners = task.parent_joiners - 1 end
     for i = #task.on_end, 1, -1 do
@@ -298,10 +302,9 @@ function M.join(task)
   task.joiners = (task.joiners or 0) + 1
   local join <close> = setmetatable({ task = task, is_by_parent = joiner ~= nil }, Join)
   local ok <const>, raised <const> = pcall(M.await, start_join, join)
-  if ok or raised == M.CANCELED and (task.status == "failed" and task.fails_by_itself or M.has_resource(task)) then
-    return
-  end
-  error(raised, 0)
+  if ok or raised == M.CANCELED and M.has_resource(task) then return end
+  if raised ~= M.CANCELED or task.status ~= "failed" or not task.fails_by_itself then error(raised, 0) end
+  state.current.fails_by_itself = true
 end
 
 return M

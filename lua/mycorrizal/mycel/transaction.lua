@@ -19,8 +19,9 @@ local check <const> = known("a commit", { "fence" }, { "timeout" }, { "ttl", "ke
 local ATTEMPTS_MAX <const>, CHANGES_MAX <const> = 100, 1024
 
 local function commit(septum, list, items, options)
+  local timeout_ms = text.optional_ms(options, "timeout")
   local name, epoch = fence.of(options)
-  return task.await(core.commit, septum.handle, list, text.optional_ms(options, "timeout"), name, epoch, items)
+  return task.await(core.commit, septum.handle, list, timeout_ms, name, epoch, items)
 end
 
 -- Returns the first change that caused the rejection, or nil if all were applied.
@@ -277,8 +278,7 @@ return function(methods)
   --- key only once. Returns the commit's version and a table with the result of each operation, by index. If an
   --- operation's key does not exist, that operation's result is nil. If a condition (if_version, if_absent, if_present)
   --- fails, nothing is changed and the call fails with ECONFLICT. With the option `raw`, a put stores a string as raw
-  --- bytes. You can also write an operation's options directly in its table, as in { "put", key, item, if_absent = true
-  --- }.
+  --- bytes. An operation's options can also be fields of its table, as in { "put", key, item, if_absent = true }.
   ---@param items table[] The list of operations to apply, such as { { "put", "a", 1 } }.
   ---@param options { timeout: number|string?, fence: any }? `timeout` is the time limit of the call. `fence` is a
   --- fencing token: see the section `fence`.

@@ -32,7 +32,6 @@ local text <const> = require "mycorrizal.text"
 ---@field private has_lost_child boolean? Its cancellation has ended a child that it did not wait for.
 ---@field private joined boolean? Its error is not reported, because other code handles it.
 ---@field private fails_by_itself boolean? Its error is not the result of a cancellation.
----@field private has_written boolean? It or a descendant has started a write.
 ---@field private aborted string? The message of the abort that ended it, or a task that it waited for.
 ---@field private shields integer
 ---@field private shield_id table? Identifies the outermost shield() that it is in.
@@ -331,7 +330,7 @@ Task.close = Task.cancel
 function Task:result()
   if self.status == "failed" then error(self.error, 0) end
   if self.status == "cancelled" then
-    if self.cancelled == "ETIMEDOUT" then return nil, "timed out", self.has_written and "EUNKNOWN" or "ETIMEDOUT" end
+    if self.cancelled == "ETIMEDOUT" then return nil, "timed out", "ETIMEDOUT" end
     return nil, "cancelled", "ECANCELED"
   end
   return table.unpack(self.results, 1, self.results.n)
@@ -346,8 +345,7 @@ function Task:join()
   return self:result()
 end
 
---- Runs fn(…). After `limit`, cancels it and returns nil, "timed out", "ETIMEDOUT". The code is "EUNKNOWN" instead if
---- `fn` has started to write a key, a stream or a job, because that may have taken effect.
+--- Runs fn(…). After `limit`, cancels it and returns nil, "timed out", "ETIMEDOUT". Its writes may still take effect.
 ---@param limit number|string The time limit, in seconds or as a string such as "5s".
 ---@param fn fun(...): ... The function to run. It receives the remaining arguments (`...`).
 ---@return any ... the results of `fn`

@@ -56,29 +56,6 @@ describe("collections in a septum", function()
     end))
   end)
 
-  it("make a deadline time out with EUNKNOWN after a write, and with ETIMEDOUT after reads", function()
-    local task <const> = require "mycorrizal.task"
-    local function code_after(fn)
-      return select(3, task.deadline("1h", function()
-        task.spawn(fn):join()
-        task.current():cancel "ETIMEDOUT"
-        task.yield()
-      end))
-    end
-    for _, write in ipairs {
-      function() septum:put("late", 1) end, function() septum:incr "late" end,
-      function() septum:del_many { "late" } end,
-      function() septum:list("late-list"):push(1) end, function() septum.node.jobs:push("late", 1) end,
-      function() septum:transaction("late", function(tx) tx:push("late", 1) end) end,
-    } do
-      assert.equal("EUNKNOWN", code_after(write))
-    end
-    assert.equal("ETIMEDOUT", code_after(function()
-      assert(septum:get_many { "late" } and septum:list("late-list"):all() and septum.node.jobs:list "late")
-      assert(septum:transaction("late", function(tx) tx:get "late" end))
-    end))
-  end)
-
   it("ignore nil as a value or a score", function()
     assert.is_false(septum:hash("nil-hash"):put("a", nil))
     assert.is_false(septum:sorted("nil-sorted"):put("a", nil))

@@ -120,8 +120,7 @@ local function drain(name, handle)
   local limit <const> = handle.before_close_timeout or DRAIN_LIMIT
   local ok, failure, _, code = pcall(task.deadline, limit, handle.before_close, handle)
   if not ok then core.report(("module %s failed in before_close: %s"):format(name, failure)) end
-  if code ~= "ETIMEDOUT" and code ~= "EUNKNOWN" then return end
-  core.note(name, "closing with requests still in flight after " .. limit)
+  if code == "ETIMEDOUT" then core.note(name, "closing with requests still in flight after " .. limit) end
 end
 
 --- Lets the modules finish their requests while the node still accepts calls.

@@ -31,7 +31,7 @@ local function call_stop(name, handle)
   local state -- It counts even if the limit cancels a task that stop() has spawned.
   local ok <const>, raised <const>, _, code <const> =
     pcall(task.deadline, STOP_LIMIT, function() state = handle:stop() end)
-  if ok and code ~= "ETIMEDOUT" and code ~= "EUNKNOWN" then return state end
+  if ok and code ~= "ETIMEDOUT" then return state end
   task.on_error(ok and ("module %s did not stop in time during its shutdown"):format(name)
     or ("module %s failed to stop: %s"):format(name, raised))
   if ok then return state end

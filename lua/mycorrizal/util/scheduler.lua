@@ -203,30 +203,6 @@ local function finish_wait(task, mark, ...)
   return ...
 end
 
-local READ_KINDS <const> = { get = true, check = true, elements = true, list = true, queues = true }
-
-local function has_write(changes, outbox_items)
-  for _, change in ipairs(changes) do
-    if not READ_KINDS[change.kind] then return true end
-  end
-  return outbox_items ~= nil and outbox_items[1] ~= nil
-end
-
--- By the function that starts an operation: whether its arguments make it a write of keys, messages or jobs.
-local IS_WRITE <const> = {
-  [core.change] = function(_, change) return not READ_KINDS[change.kind] end,
-  [core.many] = function(_, changes) return has_write(changes) end,
-  [core.commit] = function(_, changes, _, _, _, outbox_items) return has_write(changes, outbox_items) end,
-  [core.schedule] = function(_, request) return not READ_KINDS[request.verb] end,
-}
-for _, name in ipairs { "put", "del", "stream_publish", "stream_publish_many", "stream_publish_sequenced" } do
-  IS_WRITE[core[name]] = function() return true end
-end
-
-local function note_write(task)
-  while task and not task.has_written do task.has_written, task = true, task.parent end
-end
-
 --- See task.await().
 ---@param start function
 ---@return any ...
@@ -247,7 +223,6 @@ function M.await(start, ...)
   end
   local started <const>, message <const>, code <const> = start(unpack(arguments, 1, arguments.n + 1))
   if not started then return nil, message, code end
-  if IS_WRITE[start] and not task.has_written and IS_WRITE[start](...) then note_write(task) end
   task.awaited = wait
   if early_results then wake(task, wait, unpack(early_results, 1, early_results.n)) end
   if task.cancelled and task.shields == 0 then M.interrupt(task) end

@@ -36,7 +36,7 @@
     X(HANDOVERS, 8)                /* Concurrent; few, so each waits one Raft round. */            \
     X(OPERATIONS, 65536)           /* In flight, and as many waiting ones. */                      \
     X(BATCH_REQUEST_ITEMS, 4096)                                                                   \
-    X(BATCH_REPLY_BYTES, 8 << 20)  /* The client resends gets that do not fit. */                  \
+    X(BATCH_REPLY_BYTES, 8 << 20)  /* The client resends changes that do not fit. */               \
     X(SCAN_REPLY_BYTES, 512 << 10) /* From one node. */                                            \
     X(SCAN_PAGE_BYTES, 4 << 20)    /* To the caller. */                                            \
     X(SINGLE_STEP_SCAN_KEYS, 2048) /* A scan of a larger table yields. */                          \

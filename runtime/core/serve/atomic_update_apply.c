@@ -162,6 +162,8 @@ int core_serve_decoded_change(struct myco_core *core, struct core_replica *repli
     myco_shard_freeze_time(replica->shard);
     rc = core_change_read_current_entry(core, replica, septum, change, &latest, &input);
     if (rc == 0) core_change_run_with_processor(core, septum, change, &input, &outcome);
+    if (rc == 0 && token->batch)
+        rc = core_batch_reserve_reply(token->batch, outcome.reply_value.size);
     if (rc == 0) core_backing_db_delete_uncached_key(replica, septum, change, &outcome);
     if (rc == 0) rc = core_change_compress(septum, &latest, &outcome, &scratch);
     if (rc == 0) rc = core_outcome_apply_edits(replica, &input, &outcome);

@@ -22,6 +22,7 @@ struct core_batch {
     uint32_t unfinished_count, count;
     size_t reply_size; /* The bytes of the values in the results. */
     bool has_writes;   /* Among the changes that were served so far. */
+    bool is_full;      /* A result did not fit, so the client must resend the remaining changes. */
     bool follows_unsettled;
     struct batch_result items[];
 };
@@ -100,21 +101,13 @@ static bool follows_write(
            core_latest_version(replica, key) > myco_shard_applied_offset(replica->shard);
 }
 
-/* Counts the value that a get through the log will return. Returns false if it does not fit. */
-static bool reserve_reply_space(struct core_batch *batch, const struct myco_septum_record *septum,
-    const struct core_replica *replica, struct myco_slice key)
+int core_batch_reserve_reply(struct core_batch *batch, size_t size)
 {
-    struct myco_table_item item;
-    size_t size = 0;
-    if (!myco_shard_find_latest(replica->shard, key, &item)) return true;
-    if (core_is_paged_string(&item))
-        size = (size_t)myco_container_string_length(item.container);
-    else if (item.container || core_uncompressed_size(&septum->options, item.value, &size))
-        return true; /* The get will fail. */
-    if (batch->reply_size && MYCO_OVER_LIMIT(BATCH_REPLY_BYTES, batch->reply_size + size))
-        return false;
+    batch->is_full =
+        size && batch->reply_size && MYCO_OVER_LIMIT(BATCH_REPLY_BYTES, batch->reply_size + size);
+    if (batch->is_full) return MYCO_EFULL;
     batch->reply_size += size;
-    return true;
+    return 0;
 }
 
 /* Serves one change. Returns true if its result is in `*result`, and false if that follows later.
@@ -131,6 +124,7 @@ static bool serve_change(struct core_batch *batch, const struct myco_septum_reco
     if (!result->status && batch->follows_unsettled &&
         myco_shard_has_pending_write(replica->shard, key, NULL))
         result->status = MYCO_EUNAVAILABLE;
+    if (!result->status && batch->is_full) result->status = MYCO_EFULL;
     if (result->status) return true;
     if (is_get && !order && !core_is_checked_get(change, fence) &&
         !follows_write(batch, replica, key)) {
@@ -144,9 +138,7 @@ static bool serve_change(struct core_batch *batch, const struct myco_septum_reco
     token.write_id.sequence += index;
     token.write_id.order = order;
     if (!core_receipts_admit(replica, &token, myco_bytes(NULL, 0))) return false;
-    result->status = is_get && !reserve_reply_space(batch, septum, replica, key)
-                         ? MYCO_EFULL
-                         : core_serve_decoded_change(batch->core, replica, change, fence, &token);
+    result->status = core_serve_decoded_change(batch->core, replica, change, fence, &token);
     core_receipts_on_rejection(replica, &token, result->status);
     return result->status != 0;
 }

@@ -120,6 +120,9 @@ int core_log_write(struct myco_core *core, struct core_replica *replica,
 int core_log_group(struct myco_core *core, struct core_replica *replica,
     const struct myco_write *writes, size_t count, const struct core_token *token);
 
+/* Counts a value that the batch will return. Fails with EFULL if the response has no space. */
+int core_batch_reserve_reply(struct core_batch *batch, size_t size);
+
 /* Implemented in atomic_update_apply.c. */
 int core_serve_decoded_change(struct myco_core *core, struct core_replica *replica,
     const struct myco_change *change, const struct myco_fence *fence,

@@ -1,8 +1,11 @@
 /* Batches that are so large that they need several requests to one primary. Catches: a shutdown
  * that drops the later requests or waits for them forever, a timeout that is reported as the
- * primary's fault, and requests that wait for the object store sequentially. */
+ * primary's fault, requests that wait for the object store sequentially, and a response that is
+ * too large for a message. */
 #include "control_kit.h"
+#include "core/serve/atomic_update.h"
 #include "core/serve/batch_codec.h"
+#include "store/container.h"
 
 #define CHANGES    24
 #define VALUE_SIZE (1024 * 1024) /* Only one value fits in a request. */
@@ -17,7 +20,8 @@ static void on_results(const struct myco_result *results, size_t count, void *re
 }
 
 /* `reply` receives the result of the last change. */
-static void start_batch(uint64_t septum, unsigned timeout_ms, struct reply *reply)
+static void start_changes(unsigned node, uint64_t septum, struct myco_change change,
+    unsigned timeout_ms, struct reply *reply)
 {
     char keys[CHANGES][8];
     struct myco_change changes[CHANGES];
@@ -25,14 +29,20 @@ static void start_batch(uint64_t septum, unsigned timeout_ms, struct reply *repl
     struct myco_buf list = {0};
     for (unsigned i = 0; i < CHANGES; i++) {
         snprintf(keys[i], sizeof keys[i], "k%u", i);
-        changes[i] = (struct myco_change){
-            .kind = MYCO_CHANGE_PUT, .key = myco_str(keys[i]), .value = zeros(VALUE_SIZE)};
+        changes[i] = change;
+        changes[i].key = myco_str(keys[i]);
         pointers[i] = &changes[i];
     }
     core_change_list_encode(pointers, CHANGES, &list);
     myco_core_write_batch(
-        core_of(0), septum, myco_buf_as_slice(&list), timeout_ms, NULL, on_results, reply);
+        core_of(node), septum, myco_buf_as_slice(&list), timeout_ms, NULL, on_results, reply);
     myco_buf_free(&list);
+}
+
+static void start_batch(uint64_t septum, unsigned timeout_ms, struct reply *reply)
+{
+    struct myco_change put = {.kind = MYCO_CHANGE_PUT, .value = zeros(VALUE_SIZE)};
+    start_changes(0, septum, put, timeout_ms, reply);
 }
 
 static void test_shutdown(void)
@@ -101,6 +111,42 @@ static void test_object_level(void)
     cluster_stop();
 }
 
+/* Returns the number of changes that have succeeded. */
+static unsigned run_changes(
+    unsigned node, uint64_t septum, enum myco_change_kind kind, struct myco_slice value)
+{
+    struct reply reply = {0};
+    start_changes(node, septum, (struct myco_change){.kind = kind, .value = value}, 10000, &reply);
+    await(&reply);
+    return success_count;
+}
+
+static void test_large_results(void)
+{
+    static const uint8_t query[] = {CORE_QUERY_POSITIONS, 0, 0};
+    struct myco_buf insert = {0}, removal = {0};
+    myco_edits_begin(&insert, MYCO_TYPE_LIST);
+    myco_edit_insert(&insert, 0, zeros(VALUE_SIZE));
+    myco_edits_begin(&removal, MYCO_TYPE_LIST);
+    myco_edit_remove_range(&removal, 0, 1);
+    cluster_start(3, 3, NO_STORE);
+    uint64_t septum = create_septum("s", "kind=durable hyphae=1 replicas=1 types=yes");
+    run_for(3000);
+    uint64_t primary = myco_state_septum(core_of(0)->state, septum)->shards[0].set.primary;
+    unsigned client = primary == core_of(0)->identity.id;
+    run_changes(!client, septum, MYCO_CHANGE_EDIT, myco_buf_as_slice(&insert));
+    is_int(run_changes(client, septum, MYCO_CHANGE_ELEMENTS, myco_bytes(query, sizeof query)),
+        CHANGES, "a batch returns more elements than fit in a message");
+    is_int(run_changes(client, septum, MYCO_CHANGE_EDIT, myco_buf_as_slice(&removal)), CHANGES,
+        "a batch returns more removed elements than fit in a message");
+    run_changes(!client, septum, MYCO_CHANGE_PUT, zeros(VALUE_SIZE));
+    is_int(run_changes(client, septum, MYCO_CHANGE_TAKE, myco_bytes(NULL, 0)), CHANGES,
+        "a batch returns more taken values than fit in a message");
+    myco_buf_free(&insert);
+    myco_buf_free(&removal);
+    cluster_stop();
+}
+
 int main(void)
 {
     test_shutdown();
@@ -108,5 +154,6 @@ int main(void)
     test_shutdown_leaves_time_for_upload();
     test_timeout();
     test_object_level();
+    test_large_results();
     return plan_done();
 }

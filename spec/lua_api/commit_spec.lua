@@ -170,7 +170,8 @@ describe("transactions", function()
       task.spawn(error, "no funds", 0)
     end)
     assert.equal("no funds", failed.error)
-    assert.same({ nil, "timed out", "ETIMEDOUT" }, { task.deadline("20ms", septum.transaction, septum, "{c}",
+    local message <const> = "timed out; any writes that had started may have been applied"
+    assert.same({ nil, message, "ETIMEDOUT" }, { task.deadline("20ms", septum.transaction, septum, "{c}",
       function(tx)
         tx:put("{c}half", 1)
         task.spawn(task.sleep, "1h")

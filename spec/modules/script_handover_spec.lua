@@ -352,6 +352,23 @@ describe("a reloaded script", function()
     assert.is_nil((script:ask "old"))
   end)
 
+  it("does not run the stopped version's tasks while it searches a large class", function()
+    script:open([[
+      local Class, turns = { method = print }, 0
+      for i = 1, 300000 do Class[i] = i end
+      task.spawn(function()
+        repeat task.yield() until node.is_stopped
+        while true do
+          turns = turns + 1
+          node.late_turns = turns
+          task.yield()
+        end
+      end)]],
+      "node.is_stopped = true return setmetatable({}, Class)")
+    script:reload ""
+    assert.is_true(script:eval "(node.late_turns or 0) < 8")
+  end)
+
   for how, state in pairs {
     ["inherited fields"] = "setmetatable({}, { __index = setmetatable({}, { __index = { kept = kept } }) })",
     ["a field named belongs_to"] = "{ belongs_to = kept }",

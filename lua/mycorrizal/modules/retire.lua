@@ -142,6 +142,7 @@ local function keep_state_resources(running, run)
     if object.blocks_next_run then session_resources.transfer(object, run.owner) end -- The run's end cancels it.
   end
   if not add_classes then return end
+  local _ <close> = cooldown.pause(run.owner)
   add_classes()
   for _, object in ipairs(session_resources.list(run.owner)) do
     if object.belongs_to == run.owner and not object.blocks_next_run and is_in_state(object) then

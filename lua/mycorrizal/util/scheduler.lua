@@ -8,6 +8,7 @@ local call_site <const> = require "mycorrizal.util.call_site"
 local cooldown <const> = require "mycorrizal.util.cooldown"
 local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
+local warn_once <const> = require "mycorrizal.util.warn_once"
 
 local M <const> = {}
 
@@ -120,14 +121,7 @@ local function may_close(task)
   return false
 end
 
-local reported_sites <const> = {}
-
-local function report_once(what)
-  local site <const> = call_site()
-  if site == "?" or reported_sites[site] then return end
-  reported_sites[site] = true
-  core.report(("%s: %s"):format(site, what))
-end
+local function report_once(what) if call_site() ~= "?" then warn_once(what) end end
 
 -- The task has continued after its cancellation, so it could be in a loop that catches the error each time.
 local function on_repeated_cancellation(task)

@@ -63,7 +63,7 @@ local function read_pages(self, queries, locate, options)
     if position >= stop then break end
     local previous <const>, from <const> = page, math.max(position - overlap, 0)
     needed[#needed + 1] = { from = from, max = stop - from + GROWTH_MARGIN }
-    page, message, code = next_page(needed[#needed], position)
+    page, message, code = next_page({ from = from, max = stop - from }, position)
     if not page then return nil, message, code end
     if page.total <= position then return false, needed end
     is_consistent = is_consistent and continues(self, previous, page)

@@ -15,7 +15,7 @@ local FULL_REPLY_SIZE <const> = 1024 * 1024 -- The primary adds no element to a 
 --- first element, and deleted with its last. The septum's `del`, `expire` and `put` work on its key as usual, but `get`
 --- fails with EINVAL, and `scan` returns an empty value. `pulse get` prints a collection as JSON, in which an infinite
 --- score is "inf" or "-inf", and a hash with a field that is not UTF-8 is a list of `[field, value]`.
---- A read of more than 1 MiB fails with ECONFLICT if concurrent writes keep moving the elements.
+--- A read of more than 1 MiB, or of a range of stream entries, fails with ECONFLICT if writes keep moving the elements.
 ---@class myco.container
 ---@field key string The key that holds the collection.
 ---@field kind string The type of the collection.

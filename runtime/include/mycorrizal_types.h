@@ -60,7 +60,8 @@ enum myco_edit_kind {
     MYCO_EDIT_SET,
     /* Removes `count` elements from a list or sorted set. The removed range starts at the index
      * `place`. A negative `place` counts from the end of the collection. With a negative `place`,
-     * the removed range ends at that index instead of starting there. */
+     * the removed range ends at that index instead of starting there. The result has only about the
+     * first 1 MiB of the removed elements, and at least one. The others are lost. */
     MYCO_EDIT_REMOVE,
     /* Removes all elements. If MYCO_EDIT_CLEAR is the first edit of a call, it clears the key even
      * if the key holds a value of another type. */
@@ -115,7 +116,8 @@ struct myco_edited {
     /* The number of elements after the edits. */
     uint64_t total;
     /* The removed elements. This field is set only if the call had a single edit, of kind
-     * MYCO_EDIT_REMOVE. The caller must release them with myco_elements_release(). */
+     * MYCO_EDIT_REMOVE. If they exceed 1 MiB, `taken.count` can be less than `before - total`, and
+     * the node then logs a warning. The caller must release them with myco_elements_release(). */
     struct myco_elements taken;
 };
 
@@ -189,7 +191,8 @@ MYCO_API int myco_query_pack(
 
 /* Decodes the `value` and `count` of the result of MYCO_CHANGE_EDIT or MYCO_CHANGE_ELEMENTS. If
  * `before` is not NULL, it receives the number of elements before the edit. The caller must release
- * `*elements` with myco_elements_release(). Fails with MYCO_EPROTO if the value is malformed. */
+ * `*elements` with myco_elements_release(). Fails with MYCO_EPROTO if the value is malformed, and
+ * with MYCO_ETOOBIG if `before` is NULL and some removed elements did not fit the result. */
 MYCO_API int myco_elements_unpack(
     struct myco_slice value, uint64_t count, struct myco_elements *elements, uint64_t *before);
 

@@ -78,6 +78,8 @@ describe("a read of a collection", function()
     local removed <const> = assert(list:remove(1, 9))
     assert.same({ 5, "3", nil }, { #removed, removed[3]:sub(1, 1), removed[6] })
     assert.error_matches(function() return table.concat(removed) end, "only the first 1 MiB")
+    assert.error_matches(function() for _ in pairs(removed) do end end, "only the first 1 MiB")
+    assert.error_matches(function() return septum:put("archive", removed) end, "only the first 1 MiB")
   end)
 
   it("by score returns each member once", function()
@@ -211,6 +213,19 @@ describe("a read of a collection", function()
     assert.equal("600-0", assert(stream:range(-1, -1))[1].id)
     local all <const> = assert(stream:range(1, -1))
     for i, entry in ipairs(all) do assert.equal(600 - #all + i .. "-0", entry.id) end
+  end)
+
+  it("of one entry of a Redis stream does not transfer the following entries", function()
+    local entries <const>, count = {}, 0
+    for i = 1, 600 do entries[i] = { id = i .. "-0", fields = { "n", "1" } } end
+    assert(septum:put_collection("short", "stream", { entries = entries, state = "020001" }))
+    shared.send_atomic_update = function(...)
+      local elements <const>, values <const>, version <const> = send(...)
+      count = count + #elements
+      return elements, values, version
+    end
+    assert.equal("1-0", assert(septum:entries("short"):range(1, 1))[1].id)
+    assert.is_true(count <= 2)
   end)
 
   it("in parts ends if each reply has one or two elements", function()

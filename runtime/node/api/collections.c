@@ -9,6 +9,7 @@
 #include "store/container.h"
 
 #define MALFORMED_MESSAGE "the value is not the result of an operation on a collection"
+#define TRUNCATED_MESSAGE "an edit has removed more elements than the 1 MiB that it can return"
 
 static int copy_to_value_and_free(struct myco_buf *written, struct myco_value *bytes)
 {
@@ -128,6 +129,8 @@ int myco_elements_unpack(
     }
     if (in.failed || myco_read_left(&lookahead) > 0)
         return node_fail(MYCO_EPROTO, MALFORMED_MESSAGE);
+    if (!before && count && total + count < previous_count)
+        return node_fail(MYCO_ETOOBIG, TRUNCATED_MESSAGE);
     return read_elements(in, count, elements);
 }
 
@@ -189,6 +192,8 @@ int myco_edit(struct myco_septum *septum, struct myco_slice key, enum myco_type 
     if (rc == 0)
         rc = run_change(septum, key, MYCO_CHANGE_EDIT, &bytes, options, &removed, edited, err);
     if (rc) return rc;
+    if (edited && removed.count && edited->total + removed.count < edited->before)
+        MYCO_WARN(&septum->node->log, "hypha", TRUNCATED_MESSAGE, "septum=%s", septum->name);
     if (edited)
         edited->taken = removed;
     else

@@ -74,6 +74,40 @@ static void test_sorted(struct myco_septum *septum)
     myco_elements_release(&edited.taken);
 }
 
+static void test_large_removal(struct myco_septum *septum)
+{
+    static char large[600 * 1024];
+    struct myco_slice key = myco_str("large");
+    struct myco_edit push = {.kind = MYCO_EDIT_INSERT, .element.value = {large, sizeof large}};
+    struct myco_edit removal = {.kind = MYCO_EDIT_REMOVE, .count = 3};
+    struct myco_edited edited;
+    for (unsigned i = 0; i < 6; i++)
+        if (myco_edit(septum, key, MYCO_TYPE_LIST, &push, 1, NULL, NULL, &err))
+            bail_out("%s", err.message);
+    is_int(myco_edit(septum, key, MYCO_TYPE_LIST, &removal, 1, NULL, &edited, &err), 0,
+        "a removal of more than 1 MiB succeeds");
+    ok(edited.taken.count == 2 && edited.before - edited.total == 3,
+        "its counts show that an element is missing from the result");
+    myco_elements_release(&edited.taken);
+
+    struct myco_value bytes;
+    struct myco_changed changed;
+    struct myco_elements elements;
+    uint64_t before;
+    if (myco_edits_pack(MYCO_TYPE_LIST, &removal, 1, &bytes, &err)) bail_out("%s", err.message);
+    struct myco_change change = {
+        .kind = MYCO_CHANGE_EDIT, .key = key, .value = myco_bytes(bytes.data, bytes.size)};
+    if (myco_change(septum, &change, NULL, &changed, &err)) bail_out("%s", err.message);
+    struct myco_slice result = myco_bytes(changed.value.data, changed.value.size);
+    is_int(myco_elements_unpack(result, changed.count, &elements, NULL), MYCO_ETOOBIG,
+        "an incomplete result is not decoded for a caller that cannot count the missing elements");
+    is_int(myco_elements_unpack(result, changed.count, &elements, &before), 0,
+        "it is decoded for a caller that asks for the previous count");
+    myco_elements_release(&elements);
+    myco_value_release(&changed.value);
+    myco_value_release(&bytes);
+}
+
 /* Changes a list, a counter and a hash in one transaction. */
 static void test_commit(struct myco_septum *septum)
 {
@@ -155,6 +189,7 @@ int main(void)
     struct myco_edit edit = put("a", "b", 0);
     for (unsigned i = 0; i < KIT_NODES; i++) test_hash(typed_septum(nodes[i]), kit_names[i]);
     test_sorted(typed_septum(nodes[0]));
+    test_large_removal(typed_septum(nodes[1]));
     test_stream(typed_septum(nodes[0]));
     test_commit(typed_septum(nodes[1]));
     is_int(myco_edit(plain, myco_str("k"), MYCO_TYPE_HASH, &edit, 1, NULL, NULL, &err), MYCO_EINVAL,

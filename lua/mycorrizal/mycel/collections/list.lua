@@ -6,6 +6,8 @@ local shared <const> = require "mycorrizal.mycel.collections.shared"
 local value <const> = require "mycorrizal.util.value"
 local warn_once <const> = require "mycorrizal.util.warn_once"
 
+local TRUNCATED <const> = "list:remove() returns only the first 1 MiB of the values: to get all, remove fewer at a time"
+
 --- A list of values, as `septum:list()` returns it.
 ---@class myco.list: myco.container
 local List <const> = setmetatable({}, { __index = shared.Container })
@@ -68,12 +70,12 @@ local function remove_range(self, position, count, options)
   local removed_count <const> = elements.before - elements.total
   if #items == removed_count then return items end
   -- A program that only trims the list must not fail, so the error is raised when it asks for a missing value.
+  warn_once(TRUNCATED)
   return setmetatable(items, {
     __len = function() return removed_count end,
+    __pairs = ipairs,
     __index = function(_, i)
-      if math.type(i) ~= "integer" or i < 1 or i > removed_count then return nil end
-      error(("list:remove() has removed %d values from '%s', but can return only the first 1 MiB of them: remove fewer "
-        .. "at a time"):format(removed_count, self.key), 2)
+      if math.type(i) == "integer" and i >= 1 and i <= removed_count then error(TRUNCATED, 2) end
     end,
   })
 end
@@ -100,7 +102,7 @@ function List:pop_first(options) return remove_at_position(self, 0, options) end
 
 --- Removes `count` values, starting at a position. A negative position counts from the end of the list. With a negative
 --- position, the removed range ends at that position instead of starting there. The result has only the first 1 MiB of
---- the values, and raises an error if you read another.
+--- the values. If there were more, the call logs a warning, and reading one of them raises an error.
 ---@param position integer A position in the list. 1 is the first, and -1 is the last.
 ---@param count integer? Number of values to remove. (default: 1)
 ---@param options myco.change.options? Options of the write: see `change.options`.

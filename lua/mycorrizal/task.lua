@@ -46,7 +46,6 @@ Task.__index = Task
 local M <const> = {}
 
 local CANCELED <const> = scheduler.CANCELED
-local TIMED_OUT <const> = "timed out; any writes that had started may have been applied"
 local check_cancelled <const>, running_task <const>, waiting_task <const> =
   scheduler.check_cancelled, scheduler.running_task, scheduler.waiting_task
 local state <const> = scheduler.state
@@ -331,7 +330,7 @@ Task.close = Task.cancel
 function Task:result()
   if self.status == "failed" then error(self.error, 0) end
   if self.status == "cancelled" then
-    if self.cancelled == "ETIMEDOUT" then return nil, TIMED_OUT, "ETIMEDOUT" end
+    if self.cancelled == "ETIMEDOUT" then return nil, "timed out", "ETIMEDOUT" end
     return nil, "cancelled", "ECANCELED"
   end
   return table.unpack(self.results, 1, self.results.n)
@@ -346,7 +345,7 @@ function Task:join()
   return self:result()
 end
 
---- Runs fn(…). After `limit`, cancels it and returns nil, a message and "ETIMEDOUT". Writes that `fn` had started may
+--- Runs fn(…). After `limit`, cancels it and returns nil, "timed out", "ETIMEDOUT". Writes that `fn` had started may
 --- have been applied, so a retry can repeat them.
 ---@param limit number|string The time limit, in seconds or as a string such as "5s".
 ---@param fn fun(...): ... The function to run. It receives the remaining arguments (`...`).

@@ -170,8 +170,7 @@ describe("transactions", function()
       task.spawn(error, "no funds", 0)
     end)
     assert.equal("no funds", failed.error)
-    local message <const> = "timed out; any writes that had started may have been applied"
-    assert.same({ nil, message, "ETIMEDOUT" }, { task.deadline("20ms", septum.transaction, septum, "{c}",
+    assert.same({ nil, "timed out", "ETIMEDOUT" }, { task.deadline("20ms", septum.transaction, septum, "{c}",
       function(tx)
         tx:put("{c}half", 1)
         task.spawn(task.sleep, "1h")

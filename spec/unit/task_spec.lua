@@ -2,8 +2,6 @@ local helper = require "spec.support.helper"
 local loop = require "mycorrizal.io.loop"
 local task = require "mycorrizal.task"
 
-local TIMED_OUT <const> = "timed out; any writes that had started may have been applied"
-
 describe("a Lua task", function()
   it("returns what its function returned, nils included", function()
     local child = task.spawn(function() return 1, nil, 3 end)
@@ -187,12 +185,12 @@ end)
 describe("a deadline", function()
   it("cancels work that takes too long, and leaves no handle open", function()
     local before = helper.open_handles()
-    assert.same({ nil, TIMED_OUT, "ETIMEDOUT", n = 3 }, table.pack(task.deadline("5ms", task.sleep, "1h")))
+    assert.same({ nil, "timed out", "ETIMEDOUT", n = 3 }, table.pack(task.deadline("5ms", task.sleep, "1h")))
     assert.same({}, helper.new_handles(before))
   end)
 
   it("fails with ETIMEDOUT if the function has returned but its child task is still running", function()
-    assert.same({ nil, TIMED_OUT, "ETIMEDOUT" }, { task.deadline("5ms", function()
+    assert.same({ nil, "timed out", "ETIMEDOUT" }, { task.deadline("5ms", function()
       task.spawn(function() task.spawn(task.sleep, "1h") end)
       return true
     end) })
@@ -200,7 +198,7 @@ describe("a deadline", function()
 
   it("expires if it cancels a child for which only an unrelated task waits", function()
     for _, shielded_wait in ipairs { "1ms", "60ms" } do
-      assert.same({ nil, TIMED_OUT, "ETIMEDOUT" }, { task.deadline("20ms", function()
+      assert.same({ nil, "timed out", "ETIMEDOUT" }, { task.deadline("20ms", function()
         local child <const> = task.spawn(task.sleep, "1h")
         task.start(child.join, child)
         task.shield(task.sleep, shielded_wait)

@@ -57,6 +57,27 @@ static void test_delivered_once(void)
     bus_world_free(world);
 }
 
+static void test_same_id_on_other_subject(void)
+{
+    struct bus_world *world = bus_world_new();
+    struct ear orders = {0}, payments = {0}, group = {0};
+    struct myco_msg order = {.subject = myco_str("orders"), .data = myco_str("a"), .id = "7"};
+    struct myco_msg payment = {.subject = myco_str("payments"), .data = myco_str("b"), .id = "7"};
+    connect_all(world);
+    listen(world, 1, &orders, "orders", NULL);
+    listen(world, 1, &payments, "payments", NULL);
+    listen(world, 1, &group, "*", "group");
+    pump(world);
+    for (unsigned at = 0; at < 2; at++) {
+        myco_bus_publish_message(world->nodes[at].bus, &order, NULL, NULL);
+        myco_bus_publish_message(world->nodes[at].bus, &payment, NULL, NULL);
+    }
+    pump(world);
+    ok(orders.count == 1 && payments.count == 1 && group.count == 2,
+        "a message on another subject is no duplicate, even if it has the same ID");
+    bus_world_free(world);
+}
+
 static void test_broken(void)
 {
     struct bus_world *world = bus_world_new();
@@ -231,6 +252,7 @@ static void test_queue_names(void)
 int main(void)
 {
     test_delivered_once();
+    test_same_id_on_other_subject();
     test_broken();
     test_group();
     test_refused();

@@ -241,7 +241,7 @@
     X(SCHEDULES_BLOCKED, "mycorrizal_schedules_blocked", GAUGE,                                    \
         "schedules that this node serves and cannot fire, for example without their time zone")    \
     X(TIMED_REJECTED, "mycorrizal_timed_rejected", GAUGE,                                          \
-        "1 while a stream or queue rejects a delayed or scheduled item that is due on this node")  \
+        "1 while a stream, queue or subscriber rejects a due delayed or scheduled item here")      \
     X(TIMED_PUBLISHED, "mycorrizal_timed_published_total", COUNTER,                                \
         "delayed and scheduled messages published by this node")                                   \
     X(FENCED, "mycorrizal_fenced_total", COUNTER,                                                  \

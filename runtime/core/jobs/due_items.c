@@ -1,4 +1,5 @@
 /* Processes the items that are due on a shard's primary. */
+#include "base/hash.h"
 #include "base/internal_limits.h"
 #include "base/slice.h"
 #include "core/jobs/jobs_internal.h"
@@ -18,7 +19,8 @@ struct firing {
     struct myco_list link; /* In core->jobs->firings. */
     struct myco_core *core;
     uint64_t septum, version, due_ms, now_ms;
-    uint64_t target_septum; /* The septum that stores the message or the job, or 0. */
+    uint64_t target_septum;  /* The septum that stores the message or the job, or 0. */
+    uint64_t partition_hash; /* Identifies the partition that stores the message. */
     uint32_t shard, target_shard;
     bool is_skipped; /* The queue has an unfinished job that this one must not overlap. */
     size_t key_size;
@@ -76,6 +78,18 @@ bool core_jobs_is_firing(
     return false;
 }
 
+/* Warns of a due item that is retried until an operator acts. */
+static void record_rejection(const struct firing *firing, const char *cause)
+{
+    struct myco_core *core = firing->core;
+    uint64_t now_ms = myco_now_ms(core->env);
+    if (now_ms >= core->jobs->rejection_metric_until_ms)
+        MYCO_WARN(core->env->log, "cytoplasm",
+            "a stream, queue or subscriber rejects a delayed or scheduled item, which is retried",
+            "key=%.*s error=\"%s\"", (int)firing->key_size, firing->key, cause);
+    core->jobs->rejection_metric_until_ms = now_ms + REJECTION_METRIC_TTL_MS;
+}
+
 /* Publishes a due message to subscribers, unless it was changed while a stream was storing it. */
 static void publish_due_message(struct firing *firing, const char *id)
 {
@@ -87,11 +101,14 @@ static void publish_due_message(struct firing *firing, const char *id)
     bool is_record_same = core_serve_acquire(core, firing->septum, firing->shard, &replica) == 0 &&
                           core_jobs_read_latest(replica, key, &item, &record) &&
                           item.version == firing->version;
-    struct myco_msg msg = {.id = id};
-    if (is_record_same) msg.subject = record.subject, msg.data = record.data;
-    if (!is_record_same ||
-        myco_bus_publish_deduplicated(core->bus, &msg, on_item_fired, firing, NULL))
-        on_item_fired(MYCO_EUNAVAILABLE, firing); /* The item stays due. */
+    if (is_record_same) {
+        struct myco_msg msg = {.subject = record.subject, .data = record.data, .id = id};
+        struct myco_err err;
+        if (!myco_bus_publish_deduplicated(core->bus, &msg, on_item_fired, firing, &err)) return;
+        if (firing->now_ms > firing->due_ms + core->timeout_ms)
+            record_rejection(firing, err.message);
+    }
+    on_item_fired(MYCO_EUNAVAILABLE, firing); /* The item stays due. */
 }
 
 static void write_message_id(const struct firing *firing, char id[MYCO_MESSAGE_ID_SIZE_MAX + 1])
@@ -103,19 +120,6 @@ static void write_message_id(const struct firing *firing, char id[MYCO_MESSAGE_I
 static bool is_rejection(const struct myco_result *result)
 {
     return result->status == MYCO_ENOSPC || result->status == MYCO_ETOOBIG;
-}
-
-/* Warns if a stream or queue rejected a due item. It is retried, but an operator must act. */
-static void record_rejection(const struct firing *firing, const struct myco_result *result)
-{
-    struct myco_core *core = firing->core;
-    uint64_t now_ms = myco_now_ms(core->env);
-    if (!is_rejection(result)) return;
-    if (now_ms >= core->jobs->rejection_metric_until_ms)
-        MYCO_WARN(core->env->log, "cytoplasm",
-            "a stream or queue rejects a delayed or scheduled item, which is retried",
-            "key=%.*s error=\"%s\"", (int)firing->key_size, firing->key, result->message);
-    core->jobs->rejection_metric_until_ms = now_ms + REJECTION_METRIC_TTL_MS;
 }
 
 static void remember_append(const struct firing *firing, const struct myco_result *result)
@@ -135,12 +139,37 @@ static void on_appended(const struct myco_result *result, void *data)
     struct firing *firing = data;
     char id[MYCO_MESSAGE_ID_SIZE_MAX + 1];
     write_message_id(firing, id);
-    record_rejection(firing, result);
+    if (is_rejection(result)) record_rejection(firing, result->message);
     remember_append(firing, result);
+    struct myco_map *stalled = &firing->core->jobs->stalled_partitions;
+    if (!result->status || is_rejection(result))
+        myco_map_del_u64(stalled, firing->partition_hash);
+    else if (!myco_map_get_u64(stalled, firing->partition_hash))
+        myco_map_put_u64(stalled, firing->partition_hash, myco_now_ms(firing->core->env) + 1);
     if (result->status)
         on_item_fired(result->status, firing);
     else
         publish_due_message(firing, id);
+}
+
+/* An append to an unavailable partition keeps its firing until it times out. Such a partition thus
+ * gets only one append per retry period, so that its backlog leaves firings for all other items. */
+static void append_due_message(struct firing *firing, const struct core_append *append)
+{
+    struct myco_core *core = firing->core;
+    struct myco_map *stalled = &core->jobs->stalled_partitions;
+    uint64_t stream = firing->target_septum, now_ms = myco_now_ms(core->env);
+    const struct myco_septum_record *septum = myco_state_septum(core->state, stream);
+    struct myco_slice key = core_stream_partition_key(core, stream, append);
+    firing->partition_hash = myco_hash_mix(stream, septum ? myco_shard_for_key(septum, key) : 0);
+    uint64_t next_ms = myco_map_get_u64(stalled, firing->partition_hash);
+    if (now_ms < next_ms) {
+        on_item_fired(MYCO_EUNAVAILABLE, firing);
+        return;
+    }
+    if (next_ms)
+        myco_map_put_u64(stalled, firing->partition_hash, now_ms + MYCO_DUE_INDEX_RETRY_MS);
+    core_stream_append(core, stream, append, on_appended, firing);
 }
 
 struct myco_slice core_jobs_schedule_queue_name(const struct myco_jobs_record *record)
@@ -154,7 +183,7 @@ struct myco_slice core_jobs_schedule_queue_name(const struct myco_jobs_record *r
 static void on_job_pushed(const struct myco_result *result, void *data)
 {
     struct firing *firing = data;
-    record_rejection(firing, result);
+    if (is_rejection(result)) record_rejection(firing, result->message);
     firing->is_skipped = result->status == MYCO_EBUSY;
     on_item_fired(firing->is_skipped ? 0 : result->status, firing);
 }
@@ -214,7 +243,7 @@ static void deliver_due_item(struct core_replica *replica, const struct myco_tab
     firing->target_shard = CORE_MOVE_ANY_SHARD;
     if (!stream) indexed->last_append = MYCO_DUE_APPEND_UNKNOWN;
     if (stream && indexed->last_append != MYCO_DUE_APPEND_STORED)
-        core_stream_append(core, stream, &append, on_appended, firing);
+        append_due_message(firing, &append);
     else
         publish_due_message(firing, id);
 }
@@ -327,4 +356,5 @@ void core_due_items_close(struct myco_core *core)
         myco_free(firing);
     MYCO_MAP_EACH (struct myco_zone, zone, &core->jobs->time_zones) myco_zone_free(zone);
     myco_map_free(&core->jobs->time_zones);
+    myco_map_free(&core->jobs->stalled_partitions);
 }

@@ -17,6 +17,7 @@ struct core_jobs_component_state {
     uint32_t firing_count;
     /* Until then, the metric TIMED_REJECTED reports a rejection. */
     uint64_t rejection_metric_until_ms;
+    struct myco_map stalled_partitions;   /* Hash of a partition → the time of its next append */
     struct myco_map time_zones;           /* Hash of a time zone's name → struct myco_zone */
     struct myco_map queue_metrics;        /* By the hash of the name (monitoring.c). */
     bool is_changing_septum;              /* The septum _timed is being created or altered. */

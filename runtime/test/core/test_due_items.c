@@ -196,11 +196,61 @@ static void test_stored_while_subscriber_blocks(void)
     run_for(10000);
     is_int(stored_message_count(), COUNT,
         "a due message that waits for a subscriber beyond the deduplication window is stored once");
+    is_int(metric_of(0, MYCO_METRIC_TIMED_REJECTED), 1, "a metric reports the overdue messages");
     for (unsigned i = 0; i < COUNT; i++) {
         myco_bus_ack(bus, subscription, 1);
         run_for(1500);
     }
     is_int(received, COUNT, "the blocking subscriber still receives every message");
+    is_int(metric_of(0, MYCO_METRIC_TIMED_REJECTED), 0, "the metric returns to 0");
+    cluster_stop();
+}
+
+static void test_unavailable_partition(void)
+{
+    /* A third of the messages exceeds what two nodes publish concurrently. */
+    enum { COUNT = 12000, PROBE_COUNT = 16 };
+    struct myco_buf body = {0};
+    struct myco_bus_sub *subscription;
+    cluster_start(3, 3, NO_STORE);
+    myco_core_stream_open(core_of(0), "log", "hyphae=3 replicas=0", 0, on_reply, &reply);
+    require(&reply, "create a stream");
+    myco_command_set_subjects(&body, "log", "log.*");
+    myco_core_submit(core_of(0), MYCO_COMMAND_SUBJECTS, &body, 0, on_reply, &reply);
+    require(&reply, "give the stream its subjects");
+    delay("first", 0);
+    run_for(2000);
+    subscribe(0);
+    myco_bus_subscribe(myco_core_bus(core_of(0)), myco_str("log.*"), myco_str(""), count_message,
+        NULL, &subscription, NULL);
+    bool is_lost[3];
+    unsigned available_count = 0;
+    for (unsigned i = 0; i < 3; i++)
+        is_lost[i] = core_replica_find(core_of(2), septum_named(0, "log")->id, i) != NULL;
+    kill_node(2);
+    run_for(3000);
+    for (unsigned i = 0; i < COUNT; i++) {
+        char subject[32];
+        snprintf(subject, sizeof subject, "log.%u", i);
+        available_count += !is_lost[myco_shard_for_key(septum_named(0, "log"), myco_str(subject))];
+        struct myco_schedule request = {.size = sizeof request,
+            .verb = MYCO_SCHEDULE_PUBLISH,
+            .subject = subject,
+            .delay_ms = 1};
+        myco_core_schedule(
+            core_of(0), &request, i % 200 == 199 ? on_reply : core_ignore_result, &reply);
+        if (i % 200 == 199) require(&reply, "delay a message");
+    }
+    run_for(8000);
+    unsigned earlier = received;
+    ok(earlier < COUNT && earlier == available_count,
+        "the available partitions get their %u messages", available_count);
+    for (unsigned i = 0; i < PROBE_COUNT; i++) delay(key_of(i).data, 1);
+    run_for(200);
+    is_int(received - earlier, PROBE_COUNT, "an unavailable partition delays no other subject");
+    start_node(2);
+    run_for(10000);
+    is_int(received, COUNT + PROBE_COUNT, "all messages arrive once the partition is back");
     cluster_stop();
 }
 
@@ -274,6 +324,7 @@ int main(void)
     run_with_each_log(test_jobs);
     test_cancelled_while_appended();
     test_stored_while_subscriber_blocks();
+    test_unavailable_partition();
     test_cancelled_while_rejected();
     test_readiness();
     return plan_done();

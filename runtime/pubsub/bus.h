@@ -113,8 +113,8 @@ int myco_bus_publish(struct myco_bus *bus, struct myco_slice subject, struct myc
     struct myco_slice reply, size_t *receivers, struct myco_err *err);
 /* Like myco_bus_publish(), with headers (myco_headers_write()) and a fence or an id. `publisher` is
  * ignored. Fails with EINVAL for an invalid fence, and with EFENCED if this node knows a newer
- * epoch. A receiver that knows a newer epoch drops the message. However often an id is published
- * on a subject, each node delivers it once to its plain subscriptions and once per queue group. */
+ * epoch. A receiver that knows a newer epoch drops the message. However often an id is published,
+ * each node delivers it once to its plain subscriptions and once per queue group. */
 int myco_bus_publish_message(
     struct myco_bus *bus, const struct myco_msg *msg, size_t *receivers, struct myco_err *err);
 enum {

@@ -379,8 +379,8 @@ int myco__message_id_check(
     const struct myco_msg *msg, struct myco_err *err); /* Fails with EINVAL. */
 /* Removes from bus->chosen the receivers that have already seen the message ID `id`, and marks it
  * as seen for the others. Does nothing if `id` is NULL. */
-void myco__dedup_drop_duplicates(struct myco_bus *bus, const struct myco_msg *msg);
-void myco__dedup_forget_id(struct myco_bus *bus, const struct myco_msg *msg); /* Allows a resend. */
+void myco__dedup_drop_duplicates(struct myco_bus *bus, const char *id);
+void myco__dedup_forget_id(struct myco_bus *bus, const char *id); /* Allows `id` to be resent. */
 void myco__dedup_send_confirm(struct myco_bus *bus, uint64_t to, const char *id);
 void myco__dedup_receive_confirm(struct myco_bus *bus, uint64_t from, struct myco_slice payload);
 void myco__dedup_on_peer_down(struct myco_bus *bus, uint64_t node);

@@ -23,15 +23,12 @@ struct pending_confirm {
 };
 
 /* ── Deduplication ── A ring holds the most recent hashes. For a queue group, the hash includes the
- * group's name, because a retry may reach a group that the first attempt did not. It always includes
- * the subject, because the publishers of different subjects may use the same IDs. */
+ * group's name, because a retry may reach a group that the first attempt did not. */
 
-static uint64_t hash_id_for_sub(const struct myco_msg *msg, const struct myco_bus_sub *sub)
+static uint64_t hash_id_for_sub(const char *id, const struct myco_bus_sub *sub)
 {
     struct myco_slice group_name = myco__queue_name(sub->interest->group);
-    uint64_t hash =
-        myco_hash_mix(myco_hash_str(msg->id), myco_hash(msg->subject.data, msg->subject.size));
-    return hash ^ (group_name.size ? myco_hash(group_name.data, group_name.size) : 0);
+    return myco_hash_str(id) ^ (group_name.size ? myco_hash(group_name.data, group_name.size) : 0);
 }
 
 static void remember_message_id_hash(struct myco_bus *bus, uint64_t hash)
@@ -45,15 +42,15 @@ static void remember_message_id_hash(struct myco_bus *bus, uint64_t hash)
 }
 
 /* Skips receivers that have seen this message id. All those outside queue groups count as one. */
-void myco__dedup_drop_duplicates(struct myco_bus *bus, const struct myco_msg *msg)
+void myco__dedup_drop_duplicates(struct myco_bus *bus, const char *id)
 {
     size_t kept_count = 0;
     bool plain_subscriptions_checked = false, plain_is_new = false;
-    for (size_t i = 0; msg->id && i < bus->chosen.count; i++) {
+    for (size_t i = 0; id && i < bus->chosen.count; i++) {
         struct myco_bus_sub *sub = bus->chosen.items[i];
         bool plain = !sub->interest->group, is_new = plain_is_new;
         if (!plain || !plain_subscriptions_checked) {
-            uint64_t hash = hash_id_for_sub(msg, sub);
+            uint64_t hash = hash_id_for_sub(id, sub);
             is_new = !myco_map_get(&bus->seen_ids, hash);
             if (is_new)
                 remember_message_id_hash(bus, hash);
@@ -63,13 +60,13 @@ void myco__dedup_drop_duplicates(struct myco_bus *bus, const struct myco_msg *ms
         if (plain) plain_subscriptions_checked = true, plain_is_new = is_new;
         if (is_new) bus->chosen.items[kept_count++] = sub;
     }
-    if (msg->id) bus->chosen.count = kept_count;
+    if (id) bus->chosen.count = kept_count;
 }
 
-void myco__dedup_forget_id(struct myco_bus *bus, const struct myco_msg *msg)
+void myco__dedup_forget_id(struct myco_bus *bus, const char *id)
 {
-    for (size_t i = 0; msg->id && i < bus->chosen.count; i++)
-        myco_map_del(&bus->seen_ids, hash_id_for_sub(msg, bus->chosen.items[i]));
+    for (size_t i = 0; id && i < bus->chosen.count; i++)
+        myco_map_del(&bus->seen_ids, hash_id_for_sub(id, bus->chosen.items[i]));
 }
 
 int myco__message_id_check(const struct myco_msg *msg, struct myco_err *err)

@@ -254,7 +254,7 @@ int myco_bus_publish_with(struct myco_bus *bus, const struct myco_msg *original,
     size_t node_count = 0;
     send_to_all_peers(bus, &msg, &node_count);
     myco__drop_remotely_served_choices(bus);
-    myco__dedup_drop_duplicates(bus, &msg);
+    myco__dedup_drop_duplicates(bus, msg.id);
     size_t local_count = bus->chosen.count;
     if (bus->lost_interests.count > 0 && node_count + local_count == 0) return fail_full(bus, err);
     count_missed_by_peers(bus, msg.subject);
@@ -264,7 +264,7 @@ int myco_bus_publish_with(struct myco_bus *bus, const struct myco_msg *original,
     else
         rc = myco__deliver_deferred(bus, &msg);
     if (rc) {
-        myco__dedup_forget_id(bus, &msg);
+        myco__dedup_forget_id(bus, msg.id);
         return myco_err(err, rc, "out of memory for a message of %zu bytes", msg.data.size);
     }
     if (receivers) *receivers = local_count + node_count;
@@ -358,7 +358,7 @@ void myco__publish_receive(
         (myco_subject_is_long(msg.subject) || myco_subject_is_long(msg.reply)))
         drop_message_with_long_subject(bus, from);
     if (bus->chosen.count == 0 && msg.reply.size > 0) send_no_responders(bus, from, msg.reply);
-    myco__dedup_drop_duplicates(bus, &msg);
+    myco__dedup_drop_duplicates(bus, msg.id);
     myco__deliver_now(bus, &msg);
     myco__dedup_send_confirm(bus, from, msg.id);
 }

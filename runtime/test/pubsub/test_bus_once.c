@@ -60,12 +60,11 @@ static void test_delivered_once(void)
 static void test_same_id_on_other_subject(void)
 {
     struct bus_world *world = bus_world_new();
-    struct ear orders = {0}, payments = {0}, group = {0};
+    struct ear plain = {0}, group = {0};
     struct myco_msg order = {.subject = myco_str("orders"), .data = myco_str("a"), .id = "7"};
     struct myco_msg payment = {.subject = myco_str("payments"), .data = myco_str("b"), .id = "7"};
     connect_all(world);
-    listen(world, 1, &orders, "orders", NULL);
-    listen(world, 1, &payments, "payments", NULL);
+    listen(world, 1, &plain, "*", NULL);
     listen(world, 1, &group, "*", "group");
     pump(world);
     for (unsigned at = 0; at < 2; at++) {
@@ -73,8 +72,8 @@ static void test_same_id_on_other_subject(void)
         myco_bus_publish_message(world->nodes[at].bus, &payment, NULL, NULL);
     }
     pump(world);
-    ok(orders.count == 1 && payments.count == 1 && group.count == 2,
-        "a message on another subject is no duplicate, even if it has the same ID");
+    is_int(plain.count, 1, "a subscription receives an ID once, even on different subjects");
+    is_int(group.count, 1, "a queue group receives an ID once, even on different subjects");
     bus_world_free(world);
 }
 

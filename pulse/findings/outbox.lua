@@ -56,8 +56,9 @@ end
 
 function M.node.delayed_rejected(report, node)
   if not node.checkup or node.checkup.metrics.mycorrizal_timed_rejected ~= 1 then return end
-  report("problem", "a stream or queue rejects delayed or scheduled items that are due, because it is full or they "
-    .. "are too large", "raise the limit that the node's log names, or cancel the overdue items in `pulse delayed`")
+  report("problem", "delayed or scheduled items are overdue, because they are too large, their stream or queue is "
+    .. "full, or a subscriber with slow=block is stuck", "the node's log names the cause: raise that limit, or fix or "
+    .. "stop the subscriber, which `pulse trace SUBJECT` lists; or cancel the overdue items in `pulse delayed`")
 end
 
 function M.node.message_failing(report, node)

@@ -61,6 +61,32 @@ describe("pulse doctor", function()
     }
   end)
 
+  it("diagnoses delayed messages that wait for a stuck subscriber", function()
+    local SCRIPT <const> = [[
+      local task = require "mycorrizal.task"
+      return { start = function(node)
+        local options = { slow = "block", waiting = 1 }
+        local stuck = assert(node.cytoplasm:subscribe("paid", function() task.sleep "1h" end, options))
+        assert(node.cytoplasm:subscribe("stop", function() stuck:close() end))
+        return { stop = function() end }
+      end }
+    ]]
+    matrix.run {
+      name = "a subscriber that blocks delayed messages",
+      nodes = { "a" },
+      start = function(cluster)
+        cluster:start({ "a" }, { args = { "--script", helper.write(cluster.folder .. "/stuck.lua", SCRIPT) } })
+      end,
+      inject = function(cluster)
+        pulse(cluster, "a", "-e", [[for i = 1, 99 do assert(node.cytoplasm:publish("paid", i, { delay = "1ms" })) end]])
+      end,
+      code = "delayed_rejected",
+      finding = "a subscriber with slow=block is stuck",
+      metric = { name = "mycorrizal_timed_rejected" },
+      repair = function(cluster) pulse(cluster, "a", "-e", [[assert(node.cytoplasm:publish("stop", true))]]) end,
+    }
+  end)
+
   it("diagnoses a message on which a consumer group keeps failing", function()
     local FETCH <const> = [[
       local options = { order = "all", backoff = "1ms", backoff_max = "1ms" }

@@ -79,6 +79,12 @@ describe("the postgres destination", function()
     check("varchar(3)[]", { ['["äöü"]'] = "{äöü}" }, { '["ab  "]' })
   end)
 
+  it("reads a string that holds a JSON list as an array, and checks its elements", function()
+    check("numeric(5,2)[]", { ['"[[1.5, null],[2,3]]"'] = "{{1.50,NULL},{2.00,3.00}}", ['"[]"'] = "{}",
+      ['"[0:0]={1}"'] = "[0:0]={1.00}" }, { '"[1.005]"', '"[1,]"', '"[1][2]"', '"[1"' })
+    check("text[]", { [ [=["[\"a,b\",\"NULL\"]"]=] ] = [[{"a,b","NULL"}]] }, { '"[a]"' })
+  end)
+
   -- Like check(), for strings. The values of `exact` must be stored as the server's own cast stores them.
   local function check_strings(type, exact, inexact)
     local stored <const>, rejected <const> = {}, {}

@@ -39,14 +39,11 @@ bool debezium_equals(const struct rec_batch *batch, struct rec_cell value, const
 
 bool debezium_parse_json(struct rec_batch *batch, struct rec_cell text, struct rec_cell *value)
 {
-    uint8_t *padded_copy = rec_batch_reserve(batch, text.size + REC_PAD);
-    if (!padded_copy) return false;
-    const uint8_t *source = batch->data + text.offset;
-    for (uint32_t i = 0; i < text.size; i++) /* A record's JSON has to fit on one line. */
-        padded_copy[i] = source[i] == '\n' || source[i] == '\r' ? ' ' : source[i];
-    memset(padded_copy + text.size, 0, REC_PAD); /* The parser stops at zero bytes. */
+    uint32_t copy_offset = rec_batch_add_padded(batch, rec_cell_text(batch, text));
+    if (batch->failed) return false;
+    for (uint8_t *pos = batch->data + copy_offset, *end = pos + text.size; pos < end; pos++)
+        if (*pos == '\n' || *pos == '\r') *pos = ' '; /* A record's JSON has to fit on one line. */
     struct rec_json_parser json = {.batch = batch};
-    uint32_t copy_offset = rec_batch_commit_reserved(batch, text.size + REC_PAD);
     *value = rec_null();
     uint32_t value_end =
         rec_json_parse_value(&json, rec_json_skip_space(&json, copy_offset), value);

@@ -85,12 +85,8 @@ static void decode_string(struct rec_batch *batch, struct rec_cell *cell, struct
 /* Decodes a JSON value. Invalid JSON that MariaDB accepts, such as `1.`, becomes a string. */
 static void decode_json(struct rec_batch *batch, struct rec_cell *cell, struct myco_slice text)
 {
-    uint32_t padded_size = (uint32_t)text.size + REC_PAD; /* MySQL limits a value to 1 GiB. */
-    uint8_t *padded_copy = rec_batch_reserve(batch, padded_size);
-    if (!padded_copy) return;
-    memcpy(padded_copy, text.data, text.size);
-    memset(padded_copy + text.size, 0, REC_PAD);
-    uint32_t copy_offset = rec_batch_commit_reserved(batch, padded_size);
+    uint32_t copy_offset = rec_batch_add_padded(batch, text); /* MySQL limits a value to 1 GiB. */
+    if (batch->failed) return;
     struct rec_json_parser json = {.batch = batch};
     struct rec_cell ignored;
     uint32_t value_end =

@@ -76,6 +76,7 @@ static void read_column_definition(lua_State *L, struct row_encoder *rows, bool 
     column->rejects_codes = is_inferred && !column->definition.is_created_from_source &&
                             is_number_kind(rows->format->kinds[column->definition.kind]);
     column->parses_json = record_get_boolean(L, -1, "parses_json");
+    column->is_array = strcmp(rows->format->kinds[column->definition.kind], "array") == 0;
     column->is_key = record_get_boolean(L, -1, "key");
     column->key_index = rows->key_count;
     rows->key_count += column->is_key;
@@ -398,12 +399,10 @@ static bool is_code(struct myco_slice text)
 static enum rows_write_result write_parsed_json(struct row_encoder *rows, struct rec_batch *batch,
     const struct rec_cell *cell, const struct column *column)
 {
-    static const uint8_t padding[REC_PAD];
     struct myco_slice text = rec_plain_text(batch, cell);
-    /* The formats write a map's text as it is, whichever JSON value it is. */
-    struct rec_cell ignored, value = {.type = REC_MAP, .size = (uint32_t)text.size};
-    value.offset = rec_batch_add_text(batch, text.data, value.size);
-    rec_batch_add_text(batch, padding, sizeof padding);
+    /* The formats write a list's text to a JSON column as it is, whichever JSON value it is. */
+    struct rec_cell ignored, value = {.type = REC_LIST, .size = (uint32_t)text.size};
+    value.offset = rec_batch_add_padded(batch, text);
     if (batch->failed) {
         myco_buf_printf(&rows->reason, "the batch has no memory left to parse the text as JSON");
         return ROWS_REJECTED;
@@ -433,6 +432,13 @@ static enum rows_write_result write_as_base64(struct row_encoder *rows, struct r
     return rows->format->write(&rows->text, batch, &value, &column->definition, &rows->reason);
 }
 
+/* Recognizes a JSON list, as in a CSV field. An array literal such as [0:0]={1} ends with }. */
+static bool is_bracketed(struct myco_slice text)
+{
+    const char *chars = text.data;
+    return text.size > 1 && chars[0] == '[' && chars[text.size - 1] == ']';
+}
+
 /* Encodes a cell. Where the database would turn "" into 0 or false, writes NULL or rejects the
  * record instead. A key never becomes NULL, because the database might then generate a value. */
 static enum rows_write_result write_cell(struct row_encoder *rows, struct rec_batch *batch,
@@ -453,7 +459,8 @@ static enum rows_write_result write_cell(struct row_encoder *rows, struct rec_ba
     }
     if (cell->type == REC_BYTES && column->is_base64)
         return write_as_base64(rows, batch, cell, column);
-    if (cell->type == REC_STRING && column->parses_json)
+    if (cell->type == REC_STRING &&
+        (column->parses_json || (column->is_array && is_bracketed(rec_cell_text(batch, *cell)))))
         return write_parsed_json(rows, batch, cell, column);
     if (cell->type == REC_STRING && column->rejects_codes && !(cell->flags & REC_UNTYPED)) {
         struct myco_slice text = rec_plain_text(batch, cell);

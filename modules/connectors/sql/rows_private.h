@@ -45,7 +45,7 @@ struct column {
     struct rows_column definition;
     enum empty_string_rule empty_rule;
     struct myco_slice name; /* Kept alive by the userdata. */
-    bool is_key;
+    bool is_key, is_array;
     bool rejects_codes; /* Its type is a number, and was inferred, so "007" need not mean 7. */
     bool parses_json;   /* A string is JSON text, and not a JSON string. */
     bool is_base64;     /* The column holds bytes as base64. */

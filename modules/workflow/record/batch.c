@@ -315,6 +315,14 @@ uint32_t rec_batch_add_text(struct rec_batch *batch, const void *bytes, uint32_t
     return rec_batch_commit_reserved(batch, size);
 }
 
+uint32_t rec_batch_add_padded(struct rec_batch *batch, struct myco_slice text)
+{
+    static const uint8_t padding[REC_PAD];
+    uint32_t offset = rec_batch_add_text(batch, text.data, (uint32_t)text.size);
+    rec_batch_add_text(batch, padding, sizeof padding);
+    return offset;
+}
+
 bool rec_rows_reserve_slow(struct rec_batch *batch)
 {
     /* Allocate `cells` too, because even a row without cells needs a valid pointer. */

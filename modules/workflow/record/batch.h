@@ -134,6 +134,8 @@ static inline uint32_t rec_batch_commit_reserved(struct rec_batch *batch, uint32
 }
 /* Appends a copy of the bytes, and returns its offset. */
 uint32_t rec_batch_add_text(struct rec_batch *batch, const void *bytes, uint32_t size);
+/* Like rec_batch_add_text(), but also appends the zero bytes at which the JSON parser stops. */
+uint32_t rec_batch_add_padded(struct rec_batch *batch, struct myco_slice text);
 /* Appends a JSON-quoted name, for a cell whose name has no field ID. Returns its offset. */
 uint32_t rec_batch_add_key(struct rec_batch *batch, struct myco_slice name);
 

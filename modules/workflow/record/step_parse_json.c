@@ -23,16 +23,6 @@ static const char *describe_json_error(
     return format->error;
 }
 
-/* Copies the text and appends the zero padding that terminates JSON parsing. Returns the offset. */
-static uint32_t copy_with_padding(struct rec_batch *batch, struct rec_cell text)
-{
-    uint8_t *out = rec_batch_reserve(batch, text.size + REC_PAD);
-    if (!out) return 0;
-    memcpy(out, batch->data + text.offset, text.size);
-    memset(out + text.size, 0, REC_PAD);
-    return rec_batch_commit_reserved(batch, text.size + REC_PAD);
-}
-
 static bool check_end_of_text(
     struct rec_json_parser *json, uint32_t pos, uint32_t begin, uint32_t size)
 {
@@ -71,7 +61,7 @@ static const char *parse_fields(struct rec_text_parser *base, struct rec_batch *
 {
     struct json_text_parser *parser = (struct json_text_parser *)base;
     struct rec_json_parser json = {.batch = batch};
-    uint32_t copy_offset = copy_with_padding(batch, text),
+    uint32_t copy_offset = rec_batch_add_padded(batch, rec_cell_text(batch, text)),
              pos = batch->failed ? 0 : rec_json_skip_space(&json, copy_offset);
     if (batch->failed) return "out of memory";
     if (!check_end_of_text(&json, rec_json_parse_object(&json, pos), copy_offset, text.size))
@@ -93,7 +83,7 @@ static const char *parse_value(struct rec_text_parser *base, struct rec_batch *b
     struct rec_cell text, struct rec_cell *cell)
 {
     struct rec_json_parser json = {.batch = batch};
-    uint32_t copy_offset = copy_with_padding(batch, text),
+    uint32_t copy_offset = rec_batch_add_padded(batch, rec_cell_text(batch, text)),
              pos = batch->failed ? 0 : rec_json_skip_space(&json, copy_offset);
     if (batch->failed) return "out of memory";
     if (!check_end_of_text(&json, rec_json_parse_value(&json, pos, cell), copy_offset, text.size))

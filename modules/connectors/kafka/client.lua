@@ -3,6 +3,7 @@
 
 local errors <const> = require "connectors.kafka.errors"
 local loop <const> = require "mycorrizal.io.loop"
+local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local native <const> = require "mycorrizal.modules.native"
 local poll <const> = require "mycorrizal.io.poll"
 local task <const> = require "mycorrizal.task"
@@ -47,9 +48,7 @@ end
 function M.open(server, is_producer, defaults)
   local library, message, code = native.load "kafka"
   if not library then return nil, message, code end
-  local settings <const> = {}
-  for name, value in pairs(defaults) do settings[name] = value end
-  for name, value in pairs(server.settings) do settings[name] = value end
+  local settings <const> = merge_tables(defaults, server.settings)
   local handle
   handle, message = library.open(is_producer, server.timeout_ms, settings)
   if not handle then return nil, ("settings: %s"):format(message), "EINVAL" end

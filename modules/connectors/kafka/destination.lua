@@ -11,6 +11,7 @@ local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
 local kafka_client <const> = require "connectors.kafka.client"
 local keyed_changes <const> = require "mycorrizal.connector.keyed_changes"
+local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local positions <const> = require "connectors.kafka.positions"
 local table_schema <const> = require "mycorrizal.connector.table_schema"
 local table_topics <const> = require "connectors.kafka.table_topics"
@@ -197,9 +198,7 @@ function M.positions(self)
   ok, message, code = commit_messages(self)
   if not ok then return nil, message, code end
   self.has_claimed, self.parts = true, must_reset and {} or self.parts
-  local stored_positions <const> = {}
-  for part, position in pairs(self.parts) do stored_positions[part] = position end
-  return stored_positions
+  return merge_tables(self.parts)
 end
 
 function M.forget(self, parts)

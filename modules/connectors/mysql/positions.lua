@@ -15,7 +15,6 @@ M.CREATE_TABLE_SQL = [[create table if not exists mycorrizal_positions (home var
   changed timestamp(3) not null default current_timestamp(3) on update current_timestamp(3),
   primary key (home, workflow, edge, number)) engine = InnoDB character set utf8mb4 collate utf8mb4_bin]]
 
-
 local function part_hash_sql(session, part) return ("sha2(%s, 256)"):format(session:quote_text(part)) end
 local OWNER_ROW_CONDITION <const> = "number = sha2('', 256)"
 

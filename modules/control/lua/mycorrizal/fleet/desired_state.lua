@@ -4,6 +4,7 @@
 local core <const> = require "mycorrizal.core"
 local fleet_rollout <const> = require "mycorrizal.fleet.rollout"
 local json <const> = require "mycorrizal.json"
+local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local permissions <const> = require "mycorrizal.workflow.definition.permissions"
 local prefix_follower <const> = require "mycorrizal.prefix_follower"
 
@@ -48,14 +49,8 @@ function DesiredState:is_singleton(name)
   return not publication.near or rollout ~= nil and rollout.state ~= "done" and not rollout.before.near
 end
 
-local function shallow_copy(publication)
-  local result = {}
-  for name, value in pairs(publication) do result[name] = value end
-  return result
-end
-
 local function with_owner_fields(publication, owner)
-  local result = shallow_copy(publication)
+  local result = merge_tables(publication)
   result.epoch, result.home, result.kept = owner.epoch, owner.home, owner.kept
   return result
 end
@@ -75,7 +70,7 @@ function DesiredState:workflows_for(daemon)
     if publication then
       local refusal <const> = self.node and permissions.revocation_error(self.node, publication)
       if refusal then
-        publication = shallow_copy(publication)
+        publication = merge_tables(publication)
         publication.refusal, digest_parts[#digest_parts + 1] = refusal, name .. " " .. refusal
       end
       workflows[name] = publication

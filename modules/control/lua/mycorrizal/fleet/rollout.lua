@@ -8,6 +8,7 @@
 -- so that no daemon receives the version prematurely.
 
 local deep_equal <const> = require "mycorrizal.util.deep_equal"
+local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 
 local M <const> = {}
 
@@ -156,13 +157,6 @@ function M.tally(daemons, workflow, version)
   return tally
 end
 
-local function copy_with(rollout, changes)
-  local result = {}
-  for name, value in pairs(rollout) do result[name] = value end
-  for name, value in pairs(changes) do result[name] = value end
-  return result
-end
-
 -- Chooses the online daemon that tries a new version first. Prefers one that runs the workflow, then the lowest name.
 local function choose_canary(context)
   local best, best_is_running
@@ -180,12 +174,12 @@ end
 local function ask_rollout_policy(world, rollout, tally, for_ms)
   return world.judge {
     workflow = world.publication.name, version = rollout.version, state = rollout.state, for_ms = for_ms, now = tally,
-    before = copy_with(new_tally(), rollout.was or {}), -- Counters that older versions did not store become 0.
+    before = merge_tables(new_tally(), rollout.was or {}), -- Counters that older versions did not store become 0.
   }
 end
 
 local function enter_state(context, rollout, state, reason)
-  local new_rollout = copy_with(rollout, { state = state, since_ms = context.now_ms, reason = reason })
+  local new_rollout = merge_tables(rollout, { state = state, since_ms = context.now_ms, reason = reason })
   new_rollout.waiting = nil
   return new_rollout
 end
@@ -198,7 +192,7 @@ local function apply_policy_decision(context, rollout, decision, next_state)
   if decision.next == "back" then return roll_back(context, rollout, decision.reason) end
   if decision.next == "on" then return enter_state(context, rollout, next_state) end
   if decision.reason == rollout.waiting then return nil end
-  local new_rollout = copy_with(rollout, {})
+  local new_rollout = merge_tables(rollout)
   new_rollout.waiting = decision.reason
   return new_rollout
 end
@@ -212,23 +206,25 @@ function TRANSITION_BY_STATE.trying(world, rollout)
   if needs_new_canary then
     local best_daemon = choose_canary(world)
     if not best_daemon or best_daemon == rollout.by then return nil end
-    return copy_with(rollout, { by = best_daemon, was = M.tally(world.daemons, name, rollout.before.version) })
+    return merge_tables(rollout, { by = best_daemon, was = M.tally(world.daemons, name, rollout.before.version) })
   end
-  if not rollout.was then return copy_with(rollout, { was = M.tally(world.daemons, name, rollout.before.version) }) end
+  if not rollout.was then
+    return merge_tables(rollout, { was = M.tally(world.daemons, name, rollout.before.version) })
+  end
   local tally = M.tally({ canary }, name, rollout.version)
   if tally.daemons == 0 then return nil end -- The trial daemon has not received the version yet.
   local refusal = canary.workflows[name].refused
   if refusal and refusal.version == rollout.version then
     return roll_back(world, rollout, ("the daemon %s cannot run this version: %s"):format(canary.name, refusal.message))
   end
-  if not rollout.began_ms then return copy_with(rollout, { began_ms = canary.seen_ms }) end
+  if not rollout.began_ms then return merge_tables(rollout, { began_ms = canary.seen_ms }) end
   local decision = ask_rollout_policy(world, rollout, tally, canary.seen_ms - rollout.began_ms)
   return apply_policy_decision(world, rollout, decision, world.is_alone and "done" or "spreading")
 end
 
 function TRANSITION_BY_STATE.spreading(context, rollout)
   if not rollout.was then
-    return copy_with(rollout, { was = M.tally(context.daemons, context.publication.name, rollout.before.version) })
+    return merge_tables(rollout, { was = M.tally(context.daemons, context.publication.name, rollout.before.version) })
   end
   local last_seen_ms = rollout.since_ms -- Measure up to the latest report, so that time without reports does not count.
   for _, daemon in pairs(context.daemons) do

@@ -5,13 +5,9 @@
 --     until it is done      The rows go to a shadow table that has the new key (`adapter.future_key`).
 --     after the merge       The new key is added.
 
-local M <const> = {}
+local shadow_definition <const> = require "mycorrizal.connector.shadow_definition"
 
-local function key_names(target)
-  local names <const> = {}
-  for _, column in ipairs(target.columns) do names[#names + 1] = column.key and column.name or nil end
-  return names
-end
+local M <const> = {}
 
 local function is_same_key(a, b)
   local is_in_a <const> = {}
@@ -26,7 +22,7 @@ local function key_text(key) return key[1] and ("the key (%s)"):format(table.con
 
 local function mismatch_error(adapter, description, source, may_change)
   return ("table %s has %s, but its source table %s has %s: %s it again with `mycorrizal workflow resync`"):format(
-    adapter.target.table, key_text(key_names(adapter.target)), source, key_text(description.key),
+    adapter.target.table, key_text(shadow_definition.key_of(adapter.target)), source, key_text(description.key),
     may_change and "copy" or "change the key of the destination table, or drop that table. Then copy")
 end
 
@@ -52,7 +48,7 @@ function M.drop_old_key(adapter, description, source, copy_state)
     local ok <const>, message, code = adapter:load()
     if not ok then return nil, message, code end
   end
-  local key <const> = key_names(adapter.target)
+  local key <const> = shadow_definition.key_of(adapter.target)
   if is_same_key(key, description.key) then return true end
   if not description.key[1] and is_same_key(key, description.unused_key or {}) then return true end
   local may_change <const> = copy_state and adapter:may_alter() and adapter.target.origin == source
@@ -73,7 +69,7 @@ end
 ---@return string? message
 ---@return string? code
 function M.add_new_key(adapter, description, source, copy_state)
-  if key_names(adapter.target)[1] or not description.key[1] then return true end
+  if shadow_definition.key_of(adapter.target)[1] or not description.key[1] then return true end
   if copy_state ~= "done" then
     adapter.future_key, adapter.target = description.key, nil
     return adapter:load()

@@ -11,6 +11,7 @@ local core <const> = require "mycorrizal.core"
 local deep_equal <const> = require "mycorrizal.util.deep_equal"
 local held_back_records <const> = require "mycorrizal.workflow.failures.held_back_records"
 local loop <const> = require "mycorrizal.io.loop"
+local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local position_history <const> = require "mycorrizal.workflow.engine.position_history"
 local read_ahead_limit <const> = require "mycorrizal.workflow.engine.read_ahead_limit"
 local replica_key <const> = require "mycorrizal.workflow.engine.replica_key"
@@ -71,12 +72,6 @@ function M.new(run, id, step)
   return self
 end
 
-local function copy_positions(positions)
-  local copy = {}
-  for partition, position in pairs(positions) do copy[partition] = position end
-  return copy
-end
-
 -- Saves the durable positions as a checkpoint in the position history, so that the workflow can be rewound to them.
 local function add_to_history(self, force)
   local saved_state = self.step.side.returns and self.record.place or nil
@@ -134,7 +129,7 @@ function Edge:open()
   end
   for partition, position in pairs(record.begin or {}) do positions[partition] = positions[partition] or position end
   self.is_new = record.is_new and next(positions) == nil
-  self.written, self.durable = copy_positions(positions), copy_positions(positions)
+  self.written, self.durable = merge_tables(positions), merge_tables(positions)
   return true
 end
 
@@ -273,7 +268,7 @@ local function store_positions(self, is_end)
   local unflushed_from, message, code = {}, nil, nil
   if side.flush then unflushed_from, message, code = flush_destination(self, is_end) end
   if not unflushed_from then return nil, message, code end
-  local positions = copy_positions(self.written)
+  local positions = merge_tables(self.written)
   for partition, from in pairs(unflushed_from) do positions[partition] = next(from) and from or nil end
   record.positions, record.records, record.failed = positions, self.count, self.failed
   record.time_ms = loop.wall_ms() // 1

@@ -3,6 +3,7 @@
 -- that follows its stored state (`place`), whichever edge wrote it. So an edge that flushes stores that state together
 -- with the positions of all edges. A sequence number shows which edge stored them last.
 
+local merge_tables <const> = require "mycorrizal.connector.merge_tables"
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
@@ -23,12 +24,6 @@ local M <const> = {}
 ---@field is_locked boolean
 ---@field waiting fun()[]
 ---@field failure { message: string, code: string? }? Set while a batch is half written, so that no state is stored.
-
-local function shallow_copy(original)
-  local result <const> = {}
-  for key, value in pairs(original) do result[key] = value end
-  return result
-end
 
 -- Acquires the destination's lock. Returns a to-be-closed value that releases it.
 local function acquire_destination_lock(shared)
@@ -67,7 +62,7 @@ end
 
 local function open_shared_destination(shared, options, context)
   if shared.handle then return shared end
-  local shared_context <const> = shallow_copy(context)
+  local shared_context <const> = merge_tables(context)
   shared_context.place, shared_context.edge = load_latest_state(shared), shared.step.name
   shared_context.folder = shared.run:step_directory(shared.step.name .. "<")
   local handle <const>, message, code = shared.step.side.open(options, shared_context)
@@ -96,10 +91,10 @@ local function flush_shared_destination(shared, edge, is_end)
   local _ <close> = acquire_destination_lock(shared)
   if shared.failure then return nil, shared.failure.message, shared.failure.code end
   local side <const>, store <const> = shared.step.side, shared.run.store
-  local positions <const>, have_all_ended = shallow_copy(shared.positions), true
+  local positions <const>, have_all_ended = merge_tables(shared.positions), true
   shared.ended[edge] = is_end
   for _, other in ipairs(shared.edges) do
-    positions[other.id], have_all_ended = shallow_copy(other.written), have_all_ended and shared.ended[other] == true
+    positions[other.id], have_all_ended = merge_tables(other.written), have_all_ended and shared.ended[other] == true
   end
   local flushed_state <const>, problem, flush_code = side.flush(shared.handle, have_all_ended)
   if not flushed_state and problem then return nil, problem, flush_code end

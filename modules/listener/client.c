@@ -1,6 +1,4 @@
 /* Reads from, writes to and closes a client's socket. */
-#include <string.h>
-
 #include "base/mem.h"
 #include "listener/listener.h"
 

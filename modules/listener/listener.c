@@ -1,7 +1,6 @@
 /* Opens the listening sockets, accepts clients, and closes clients that stop reading. */
 #include "listener/listener.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #include "base/descriptors.h"

@@ -117,8 +117,6 @@ static int status_of(S3Status status)
     }
 }
 
-static void send_attempt(void *data);
-
 static void retry_with_backoff(struct libs3_task *task)
 {
     uint64_t backoff_ms = myco_backoff(BASE_BACKOFF_MS, BACKOFF_MAX_MS, task->attempt_number);

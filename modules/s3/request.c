@@ -52,8 +52,6 @@ struct s3_call {
     void *data;
 };
 
-static void send_attempt(void *data);
-
 void myco__s3_full_key(const struct s3_store *store, const char *key, struct myco_buf *out)
 {
     if (store->prefix[0]) myco_buf_printf(out, "%s/", store->prefix);

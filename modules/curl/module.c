@@ -7,8 +7,10 @@
 
 #include "base/clamp_size.h"
 #include "base/err.h"
+#include "connectors/lua_type.h"
 #include "curl/client.h"
 #include "sandbox/lua_numbers.h"
+#include "sandbox/lua_values.h"
 
 #define SESSION_TYPE    "mycorrizal.curl.session"
 #define CONNECTIONS_MAX 4
@@ -52,16 +54,13 @@ static void push_result(const struct myco_http_response *response, void *data)
     lua_newtable(L);
     if (response->status != 0) {
         myco_curl_each_header(response, append_header, L);
-        lua_pushinteger(L, response->status);
-        lua_setfield(L, -2, "status");
+        myco__set_integer_field(L, "status", (uint64_t)response->status);
         lua_pushlstring(L, (const char *)response->body->data, response->body->size);
         lua_setfield(L, -2, "body");
     }
     if (response->error == 0) return;
-    lua_pushstring(L, myco_errname(response->error));
-    lua_setfield(L, -2, "code");
-    lua_pushstring(L, response->message);
-    lua_setfield(L, -2, "message");
+    myco__set_string_field(L, "code", myco_errname(response->error));
+    myco__set_string_field(L, "message", response->message);
 }
 
 /* These two functions read a field of the request at index 2, and leave it on the stack. */
@@ -136,12 +135,8 @@ static int open_session(lua_State *L)
     struct myco_err err;
     struct curl_session *session = lua_newuserdatauv(L, sizeof *session, 1);
     *session = (struct curl_session){0};
-    if (luaL_newmetatable(L, SESSION_TYPE)) {
-        luaL_setfuncs(L, methods, 0);
-        lua_pushvalue(L, -1);
-        lua_setfield(L, -2, "__index");
-    }
-    lua_setmetatable(L, -2);
+    connector_define_type(L, SESSION_TYPE, methods);
+    luaL_setmetatable(L, SESSION_TYPE);
     if (myco_curl_new(CONNECTIONS_MAX, &session->client, &err) != 0)
         return fail(L, err.code, err.message);
     lua_pushinteger(L, myco_curl_poll_fd(session->client));

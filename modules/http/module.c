@@ -8,6 +8,7 @@
 
 #include "base/clamp_size.h"
 #include "base/mem.h"
+#include "connectors/lua_type.h"
 #include "http/listeners.h"
 #include "http/lua_arguments.h"
 #include "http/response.h"
@@ -419,15 +420,6 @@ static int constant_time_equals(lua_State *L)
     return 1;
 }
 
-static void register_metatable(lua_State *L, const char *name, const luaL_Reg *methods)
-{
-    luaL_newmetatable(L, name);
-    luaL_setfuncs(L, methods, 0);
-    lua_pushvalue(L, -1);
-    lua_setfield(L, -2, "__index");
-    lua_pop(L, 1);
-}
-
 int luaopen_http(lua_State *L)
 {
     static const luaL_Reg inbox_methods[] = {{"event", push_event_descriptor},
@@ -442,8 +434,8 @@ int luaopen_http(lua_State *L)
     static const luaL_Reg functions[] = {
         {"open", open_inbox}, {"hmac", compute_hmac}, {"same", constant_time_equals}, {NULL, NULL}};
     http_share_tls_listeners(L);
-    register_metatable(L, INBOX_METATABLE, inbox_methods);
-    register_metatable(L, EXCHANGE_METATABLE, exchange_methods);
+    connector_define_type(L, INBOX_METATABLE, inbox_methods);
+    connector_define_type(L, EXCHANGE_METATABLE, exchange_methods);
     luaL_newlib(L, functions);
     return 1;
 }

@@ -178,12 +178,9 @@ static struct message_fingerprint fingerprint_of(const rd_kafka_message_t *messa
 static void push_fingerprint(lua_State *L, struct message_fingerprint fingerprint)
 {
     lua_createtable(L, 0, 3);
-    lua_pushinteger(L, fingerprint.offset);
-    lua_setfield(L, -2, "offset");
-    lua_pushinteger(L, fingerprint.time_ms);
-    lua_setfield(L, -2, "time");
-    lua_pushinteger(L, fingerprint.hash);
-    lua_setfield(L, -2, "hash");
+    record_set_integer(L, "offset", fingerprint.offset);
+    record_set_integer(L, "time", fingerprint.time_ms);
+    record_set_integer(L, "hash", fingerprint.hash);
 }
 
 static int push_message_error(lua_State *L, const rd_kafka_message_t *message)

@@ -1,12 +1,12 @@
 /* Lua bindings of the Kafka client. The connector's Lua code submits requests and awaits them. */
 #include <errno.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/system_files.h"
 #include "connectors/kafka/lua_client.h"
 #include "connectors/lua_type.h"
 #include "platform/process.h"
+#include "record_lua/bindings.h"
 #include "sandbox/lua_numbers.h"
 
 MYCO_API int luaopen_kafka(lua_State *L);
@@ -67,9 +67,7 @@ static int open_client(lua_State *L)
     bool is_producer = lua_toboolean(L, 1);
     lua_Integer timeout_ms = myco__check_integer(L, 2, "timeout", 0, INT64_MAX);
     luaL_checktype(L, 3, LUA_TTABLE);
-    struct ka_lua_client *self = lua_newuserdatauv(L, sizeof *self, 0);
-    *self = (struct ka_lua_client){0};
-    luaL_setmetatable(L, KA_CLIENT_METATABLE);
+    struct ka_lua_client *self = record_new_userdata(L, sizeof *self, KA_CLIENT_METATABLE, 0);
     rd_kafka_conf_t *conf = read_settings(L, 3);
     if (!conf) return 2;
     self->client = ka_open(conf, is_producer, timeout_ms);
@@ -272,12 +270,9 @@ int ka_push_error(lua_State *L, const struct ka_error *error)
 {
     lua_pushnil(L);
     lua_createtable(L, 0, 3);
-    lua_pushstring(L, rd_kafka_err2name(error->code));
-    lua_setfield(L, -2, "name");
-    lua_pushstring(L, error->message);
-    lua_setfield(L, -2, "message");
-    lua_pushboolean(L, error->is_fatal);
-    lua_setfield(L, -2, "fatal");
+    record_set_string(L, "name", rd_kafka_err2name(error->code));
+    record_set_string(L, "message", error->message);
+    record_set_boolean(L, "fatal", error->is_fatal);
     return 2;
 }
 
@@ -343,7 +338,6 @@ int luaopen_kafka(lua_State *L)
     lua_newtable(L);
     lua_pushcfunction(L, open_client);
     lua_setfield(L, -2, "open");
-    lua_pushinteger(L, rd_kafka_version());
-    lua_setfield(L, -2, "version");
+    record_set_integer(L, "version", rd_kafka_version());
     return 1;
 }

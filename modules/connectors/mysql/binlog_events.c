@@ -4,6 +4,7 @@
 #include <zlib.h>
 
 #include "base/mem.h"
+#include "base/slice.h"
 #include "connectors/mysql/binlog.h"
 
 enum binlog_event_type {
@@ -176,11 +177,6 @@ static enum binlog_result advance_event_count(struct binlog_decoder *log)
     return log->is_stepping ? BINLOG_ADVANCED : BINLOG_CONTINUE;
 }
 
-static bool starts_with(struct myco_slice text, const char *prefix)
-{
-    return text.size >= strlen(prefix) && memcmp(text.data, prefix, strlen(prefix)) == 0;
-}
-
 static enum binlog_result read_statement(struct binlog_decoder *log, struct binlog_event *event)
 {
     struct myco_reader *in = &event->body;
@@ -196,8 +192,8 @@ static enum binlog_result read_statement(struct binlog_decoder *log, struct binl
     if (in->failed) return BINLOG_CORRUPT;
     if (!log->in_transaction) return BINLOG_NO_GTID;
     if (rec_text_equals(text, "COMMIT")) return end_transaction(log);
-    if (starts_with(text, "SAVEPOINT ")) return BINLOG_CONTINUE;
-    if (rec_text_equals(text, "BEGIN") || starts_with(text, "XA START ")) {
+    if (myco__bytes_start_with(text, myco_str("SAVEPOINT "))) return BINLOG_CONTINUE;
+    if (rec_text_equals(text, "BEGIN") || myco__bytes_start_with(text, myco_str("XA START "))) {
         log->is_standalone = false;
         log->is_xa = !rec_text_equals(text, "BEGIN");
         return BINLOG_CONTINUE;

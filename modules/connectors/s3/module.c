@@ -8,6 +8,7 @@
 #include "mycorrizal.h"
 #include "request_thread.h"
 #include "sandbox/lua_numbers.h"
+#include "sandbox/lua_values.h"
 
 #define WORKER_METATABLE  "mycorrizal.s3.line"
 #define BODY_METATABLE    "mycorrizal.s3.body"
@@ -174,9 +175,7 @@ static int submit_request(lua_State *L)
 
 static void set_string_field(lua_State *L, const char *name, const char *text)
 {
-    if (!text[0]) return;
-    lua_pushstring(L, text);
-    lua_setfield(L, -2, name);
+    if (text[0]) myco__set_string_field(L, name, text);
 }
 
 /* take(): returns the next response, { id, status, range, body, etag, checksum, mark }, or nothing if none is
@@ -186,20 +185,16 @@ static int take_response(lua_State *L)
     struct s3_job *job = s3_worker_pop_completed_job(check_worker(L));
     if (!job) return 0;
     lua_createtable(L, 0, 4);
-    lua_pushinteger(L, (lua_Integer)job->id);
-    lua_setfield(L, -2, "id");
+    myco__set_integer_field(L, "id", (uint64_t)job->id);
     if (job->status) set_string_field(L, "error", myco_errname(job->status));
     set_string_field(L, "message", job->message);
     set_string_field(L, "code", job->error_code);
-    lua_pushinteger(L, job->http_status);
-    lua_setfield(L, -2, "status");
+    myco__set_integer_field(L, "status", (uint64_t)job->http_status);
     set_string_field(L, "range", job->content_range);
     set_string_field(L, "etag", job->etag);
     set_string_field(L, "checksum", job->checksum);
     set_string_field(L, "mark", job->upload_marker);
-    lua_pushlstring(L, job->response_body.size ? (const char *)job->response_body.data : "",
-        job->response_body.size);
-    lua_setfield(L, -2, "body");
+    myco__set_slice_field(L, "body", myco_bytes(job->response_body.data, job->response_body.size));
     s3_job_free(job);
     return 1;
 }

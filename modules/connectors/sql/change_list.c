@@ -93,11 +93,9 @@ static bool add_cascade(lua_State *L, struct rec_batch *batch, uint32_t row_inde
             return false;
         }
         struct myco_slice text = rec_plain_text(batch, &batch->cells[row->first_cell + index]);
-        lua_pushlstring(L, text.data, text.size);
-        lua_setfield(L, -2, fields[i]);
+        record_set_bytes(L, fields[i], text.data, text.size);
     }
-    lua_pushinteger(L, (lua_Integer)row_index + 1);
-    lua_setfield(L, -2, "row");
+    record_set_integer(L, "row", (lua_Integer)row_index + 1);
     lua_rawseti(L, list, luaL_len(L, list) + 1);
     return true;
 }

@@ -529,6 +529,7 @@ void myco__tail_restore_snapshot(struct myco_raft_log *log)
         MYCO_ERROR(log->env->log, "consensus", "a snapshot received from a peer is corrupted",
             "node=%016llx", (unsigned long long)tail->upstream_id);
         MYCO_METRIC_ADD(log->env->metrics, FRAMES_REFUSED, 1);
+        unsubscribe(log); /* The upstream would send the same snapshot again, without a pause. */
     } else if (snapshot.index > log->applied) {
         if (snapshot.config.index > tail->config.index) tail->config = snapshot.config;
         status = write_tail_marker_file(log, snapshot.index, snapshot.term);

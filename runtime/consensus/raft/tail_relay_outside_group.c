@@ -75,10 +75,13 @@ static bool make_snapshot(struct myco_raft_log *log, uint64_t follower_index)
         tail->outgoing.bytes.size > 0 && tail->outgoing.index > follower_index &&
         (tail->outgoing.index == log->applied || entry_at(log, tail->outgoing.index + 1) != NULL);
     if (usable) return true;
+    /* A configuration is known before it is applied. The push after that apply tries again. */
+    const struct myco__raft_config *config = myco__tailed_raft_config(log);
+    if (config->index > log->applied) return false;
     myco_buf_free(&tail->outgoing.bytes);
     tail->outgoing.index = log->applied;
     myco__raft_snapshot_encode_state(
-        log, log->applied, log->applied_term, myco__tailed_raft_config(log), &tail->outgoing.bytes);
+        log, log->applied, log->applied_term, config, &tail->outgoing.bytes);
     if (tail->outgoing.bytes.failed) myco_buf_free(&tail->outgoing.bytes);
     return tail->outgoing.bytes.size > 0;
 }

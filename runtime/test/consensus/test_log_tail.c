@@ -133,6 +133,34 @@ static void receives_snapshot_in_chunks(uint64_t seed, unsigned loss_percent)
     world_free(&world);
 }
 
+static bool has_unapplied_config(struct world *world, void *data)
+{
+    const struct myco_raft_log *log = data;
+    (void)world;
+    return log->config.index > log->applied;
+}
+
+/* A snapshot that is requested between the commit of a configuration and its apply is reused. */
+static void subscribes_during_config_change(void)
+{
+    struct world world;
+    struct myco__tail_message request = {.kind = MYCO__TAIL_SUBSCRIBE, .age_ms = UINT32_MAX};
+    begin(&world, 5);
+    for (size_t i = VOTERS + 1; i < ALL; i++) world_crash(&world, i);
+    same(&world, 700);
+    struct server *leader = world_leader(&world), *late = &world.servers[7];
+    for (size_t i = 0; i < 7; i++) part(&world, 7, i, &world.servers[i] != leader);
+    is_int(myco_raft_log_assign_role(leader->log, VOTERS + 1, MYCO_ROLE_STANDBY), 0,
+        "a standby is added");
+    ok(world_until(&world, has_unapplied_config, leader->log, 1000), "the change is committed");
+    myco__tail_on_subscribe_request(leader->log, late->id, &request);
+    world_start(&world, 7, NULL);
+    world_announce_leader(&world);
+    ok(same(&world, 0), "a node that subscribes at that moment catches up");
+    is_int(late->metrics.values[MYCO_METRIC_FRAMES_REFUSED], 0, "it refuses no snapshot");
+    world_free(&world);
+}
+
 /* A follower whose own history differs from that of its upstream node must stop. */
 static void stops_at_conflict(void)
 {
@@ -185,6 +213,7 @@ int main(void)
     behind_a_snapshot();
     receives_snapshot_in_chunks(1, 0);
     for (uint64_t seed = 2; seed <= 4; seed++) receives_snapshot_in_chunks(seed, 15);
+    subscribes_during_config_change();
     stops_at_conflict();
     for (uint64_t seed = 1; seed <= 5; seed++) survives(seed);
     return plan_done();

@@ -22,5 +22,5 @@ uint64_t myco_os_raise_descriptor_limit(unsigned increase);
 void myco_os_close_on_fork(intptr_t descriptor);
 
 /* Makes each forked child restore SIGPIPE (sigpipe.h), and then call `in_child`, which may use only
- * async-signal-safe functions. Call this once. */
+ * async-signal-safe functions. Call this once per function. */
 void myco_os_handle_forks(void (*in_child)(void));

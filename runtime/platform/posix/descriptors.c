@@ -20,7 +20,6 @@
 /* Per descriptor, its file_identity(), or 0. Atomic. Unused pages cost no memory. */
 static uint64_t identities[TRACKED_FDS_MAX];
 static int highest_fd; /* atomic */
-static void (*fork_callback)(void);
 
 int myco_os_open_standard_descriptors(void)
 {
@@ -104,14 +103,8 @@ void myco_os_close_on_fork(intptr_t descriptor)
         continue;
 }
 
-static void on_fork(void)
-{
-    myco_os_sigpipe_unprotect_thread();
-    fork_callback();
-}
-
 void myco_os_handle_forks(void (*in_child)(void))
 {
-    fork_callback = in_child;
-    pthread_atfork(NULL, NULL, on_fork);
+    pthread_atfork(NULL, NULL, myco_os_sigpipe_unprotect_thread);
+    pthread_atfork(NULL, NULL, in_child);
 }

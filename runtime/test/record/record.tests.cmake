@@ -5,6 +5,8 @@ foreach(test ${tests})
   myco_test(${name} LAYERS record)
 endforeach()
 
+myco_test(transform_watchdog LINUX_ONLY "it needs fork()" LAYERS record_lua node)
+
 if(TARGET myco_record)
   myco_test(module_allocator LAYERS node)
   add_dependencies(test_module_allocator myco_module_record)

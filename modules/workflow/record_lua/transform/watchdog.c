@@ -5,6 +5,7 @@
 
 #include "base/err.h"
 #include "platform/clock.h"
+#include "platform/descriptors.h"
 #include "platform/thread.h"
 
 enum { CHECK_INTERVAL_MS = 50, IDLE_CHECKS_MAX = 20, HOOK_INSTRUCTIONS = 1000 };
@@ -15,7 +16,7 @@ static struct {
     myco_cond wake;            /* Initialised only while the thread exists. */
     myco_thread thread;
     struct myco_list entries;
-    unsigned count;
+    unsigned count, fork_count;
     atomic_bool is_sleeping;
 } watch = {.lifecycle_lock = MYCO_MUTEX_INIT, .lock = MYCO_MUTEX_INIT};
 
@@ -81,9 +82,26 @@ static int start_thread(void)
     return MYCO_ENOMEM;
 }
 
+/* A child inherits no thread, and runs none of its parent's functions. */
+static void reset_in_child(void)
+{
+    watch.lifecycle_lock = watch.lock = (myco_mutex)MYCO_MUTEX_INIT;
+    watch.count = 0;
+    watch.fork_count++;
+    atomic_store(&watch.is_sleeping, false);
+}
+
+static void register_fork_handler(void)
+{
+    myco_os_handle_forks(reset_in_child);
+}
+
 int myco__watchdog_add(struct myco__watchdog_entry *watched)
 {
+    static myco_once once = MYCO_ONCE_INIT;
     int result = 0;
+    myco_call_once(&once, register_fork_handler);
+    watched->fork_count = watch.fork_count;
     myco_mutex_lock(&watch.lifecycle_lock);
     myco_mutex_lock(&watch.lock);
     if (!watch.count) myco_list_init(&watch.entries);
@@ -101,6 +119,7 @@ int myco__watchdog_add(struct myco__watchdog_entry *watched)
 
 void myco__watchdog_remove(struct myco__watchdog_entry *watched)
 {
+    if (watched->fork_count != watch.fork_count) return;
     myco_mutex_lock(&watch.lifecycle_lock);
     myco_mutex_lock(&watch.lock);
     myco_list_remove(&watched->link);

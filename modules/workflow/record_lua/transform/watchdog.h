@@ -17,6 +17,7 @@ struct myco__watchdog_entry {
     lua_Hook hook;                /* Called every 1,000 instructions after the deadline. */
     _Atomic uint64_t deadline_ns; /* The running code's deadline; 0 when idle. */
     atomic_bool is_overdue;
+    unsigned fork_count; /* Reveals an entry that a child has inherited. */
 };
 
 /* Starts to watch a Lua state. Set the entry's `L` and `hook` first. May fail with ENOMEM. */

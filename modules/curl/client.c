@@ -290,6 +290,7 @@ struct myco_curl_transfer *myco_curl_send(
 
 void myco_curl_cancel(struct myco_curl_transfer *transfer)
 {
+    MYCO_DEFER_FORK();
     curl_multi_remove_handle(transfer->client->multi, transfer->easy);
     curl_easy_cleanup(transfer->easy);
     curl_slist_free_all(transfer->headers);
@@ -419,6 +420,7 @@ static int check_idle_timeouts(struct myco_curl *client)
 
 static CURLMcode run_ready_sockets(const struct myco_curl *client)
 {
+    MYCO_DEFER_FORK();
     struct myco_os_socket_event ready[MYCO_OS_SOCKET_SET_MAX];
     size_t count = myco_os_socket_set_collect(client->sockets, ready);
     int running;
@@ -457,6 +459,7 @@ int myco_curl_step(struct myco_curl *client)
 
 static void initialise_libcurl(void)
 {
+    MYCO_DEFER_FORK();
     curl_global_init(CURL_GLOBAL_DEFAULT);
 }
 
@@ -485,6 +488,7 @@ int myco_curl_new(unsigned connections_max, struct myco_curl **out, struct myco_
 
 void myco_curl_free(struct myco_curl *client)
 {
+    MYCO_DEFER_FORK();
     if (client == NULL) return;
     MYCO_LIST_EACH (item, &client->transfers) {
         myco_curl_cancel(MYCO_CONTAINER(item, struct myco_curl_transfer, link));

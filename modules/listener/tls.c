@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "listener/certificate_reload.h"
 #include "listener/tls.h"
+#include "platform/thread.h"
 
 struct listener_tls {
     SSL_CTX *context;
@@ -19,6 +20,7 @@ struct listener_tls_session {
 
 void listener_tls_free(struct listener_tls *tls)
 {
+    MYCO_DEFER_FORK();
     if (!tls) return;
     SSL_CTX_free(tls->context);
     http_certificate_free(&tls->certificate);
@@ -28,6 +30,7 @@ void listener_tls_free(struct listener_tls *tls)
 struct listener_tls *listener_tls_new(
     const char *certificate, const char *key, const char *clients, struct myco_err *err)
 {
+    MYCO_DEFER_FORK();
     if (!key) {
         myco_err(err, MYCO_EINVAL,
             "cannot enable TLS: the option 'certificate' also requires the option 'key'");
@@ -55,6 +58,7 @@ int listener_tls_renew(struct listener_tls *tls, struct myco_err *err)
 
 struct listener_tls_session *listener_session_new(struct listener_tls *tls)
 {
+    MYCO_DEFER_FORK();
     struct listener_tls_session *session = myco_alloc(sizeof *session);
     session->ssl = SSL_new(tls->context);
     session->incoming = BIO_new(BIO_s_mem());
@@ -73,6 +77,7 @@ struct listener_tls_session *listener_session_new(struct listener_tls *tls)
 
 void listener_session_free(struct listener_tls_session *session)
 {
+    MYCO_DEFER_FORK();
     if (!session) return;
     SSL_free(session->ssl);
     myco_free(session);
@@ -102,6 +107,7 @@ static bool is_retryable(const struct listener_tls_session *session, int rc)
 bool listener_session_receive(struct listener_tls_session *session, struct myco_slice bytes,
     struct myco_buf *in, struct myco_buf *out)
 {
+    MYCO_DEFER_FORK();
     char plain[16 * 1024];
     int read_size;
     if (!session->ssl ||
@@ -117,6 +123,7 @@ bool listener_session_receive(struct listener_tls_session *session, struct myco_
 bool listener_session_send(
     struct listener_tls_session *session, struct myco_slice plain, struct myco_buf *out)
 {
+    MYCO_DEFER_FORK();
     size_t sent_bytes = 0;
     if (!session->ssl) return false;
     bool ok = SSL_write_ex(session->ssl, plain.data, plain.size, &sent_bytes) == 1;

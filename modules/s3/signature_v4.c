@@ -8,8 +8,10 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/aes_gcm.h"
 #include "base/assert.h"
 #include "base/calendar.h"
+#include "platform/thread.h"
 
 #define SHA256_SIZE        32
 #define SIGNED_HEADERS_MAX 16
@@ -40,10 +42,7 @@ static void to_hex(const uint8_t *bytes, size_t size, char *hex)
 void myco_s3_sha256_hex(struct myco_slice bytes, char hex[MYCO_S3_HASH_SIZE])
 {
     uint8_t hash[SHA256_SIZE];
-    unsigned hash_size = sizeof(hash);
-    int rc =
-        EVP_Digest(bytes.size ? bytes.data : "", bytes.size, hash, &hash_size, EVP_sha256(), NULL);
-    MYCO_ASSERT(rc == 1);
+    myco_sha256(bytes, hash);
     to_hex(hash, sizeof(hash), hex);
 }
 
@@ -60,6 +59,7 @@ void myco_s3_checksum_base64(const char hex[MYCO_S3_HASH_SIZE], char text[MYCO_S
 static void hmac_sha256(
     const void *key, size_t key_size, const char *text, uint8_t out[SHA256_SIZE])
 {
+    MYCO_DEFER_FORK();
     unsigned mac_size = SHA256_SIZE;
     const void *rc = HMAC(EVP_sha256(), key, (int)key_size, (const unsigned char *)text,
         strlen(text), out, &mac_size);

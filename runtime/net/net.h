@@ -115,6 +115,9 @@ void myco_net_change_identity(
 
 void myco_net_recheck_peers(struct myco_net *net); /* Closes links that are no longer trusted. */
 
+/* Fails with MYCO_EFORKED if this process has inherited a lock that TLS with these files needs. */
+int myco_net_check_tls_after_fork(const char *tls_dir, struct myco_err *err);
+
 /* The next three functions require a net with TLS. */
 const struct myco_net_tls_status *myco_net_tls_status(const struct myco_net *net);
 /* Loads the TLS directory now. After an error the previous files stay in use. */

@@ -20,6 +20,7 @@
 #include "base/mem.h"
 #include "base/parse_units.h"
 #include "net/net_private.h"
+#include "platform/clock.h"
 #include "platform/file.h"
 #include "platform/path.h"
 #include "platform/thread.h"
@@ -27,6 +28,7 @@
 #define OUTPUT_SIZE_MAX (64 * 1024) /* Bytes taken from OpenSSL for one write. */
 /* Records per key. AES-GCM is safe for 24 million full records (RFC 8446, 5.5). */
 #define DEFAULT_RECORDS_PER_KEY_MAX (4 * 1000 * 1000)
+#define FORK_PROBE_MS               10000
 
 struct myco__tls {
     SSL *ssl;
@@ -150,6 +152,41 @@ void *myco__tls_context_new(const char *dir, struct myco_err *err)
         return NULL;
     }
     return context;
+}
+
+struct fork_probe {
+    char dir[MYCO_OS_PATH_MAX];
+    bool is_done; /* Atomic. */
+};
+
+static void *run_fork_probe(void *data)
+{
+    struct fork_probe *probe = data;
+    myco__tls_context_free(myco__tls_context_new(probe->dir, NULL));
+    __atomic_store_n(&probe->is_done, true, __ATOMIC_RELEASE);
+    return NULL;
+}
+
+/* fork() cannot wait for threads of the host or of other libraries, and OpenSSL's locks cannot be
+ * tested. So a spare thread takes them first. If it hangs, it keeps the probe. */
+int myco_net_check_tls_after_fork(const char *tls_dir, struct myco_err *err)
+{
+    myco_thread thread;
+    struct fork_probe *probe = myco_alloc(sizeof *probe);
+    myco_text_copy(probe->dir, sizeof probe->dir, tls_dir);
+    int rc = myco_thread_start(&thread, run_fork_probe, probe);
+    for (unsigned ms = 0; rc == 0 && !__atomic_load_n(&probe->is_done, __ATOMIC_ACQUIRE); ms++) {
+        if (ms == FORK_PROBE_MS) {
+            myco_thread_detach(thread);
+            return myco_err(err, MYCO_EFORKED,
+                "cannot set up TLS: OpenSSL is locked, because another thread was using it when "
+                "this process was forked. End this process with _exit(), and fork again");
+        }
+        myco_os_sleep_us(1000);
+    }
+    if (rc == 0) myco_thread_join(thread);
+    myco_free(probe);
+    return rc ? myco_err_sys(err, rc, "cannot start a thread") : 0;
 }
 
 static uint64_t asn1_to_unix_seconds(const ASN1_TIME *time)

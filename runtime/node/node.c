@@ -226,6 +226,9 @@ static struct myco *create_node(const struct myco_options *user_options, struct 
     if (user_options) memcpy(&options, user_options, user_options->size);
     if (myco_descriptors_ensure_standard(err)) return NULL;
     if (myco_dependencies_check(!options.no_lua, err)) return NULL;
+    if (node_fork_count > 0 && options.tls && *options.tls &&
+        myco_net_check_tls_after_fork(options.tls, err))
+        return NULL;
     struct myco *node = myco_alloc(sizeof *node);
     node->fork_count_at_open = node_fork_count;
     node->refcount = 1;

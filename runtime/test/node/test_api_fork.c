@@ -1,6 +1,7 @@
 /* Tests that fork() waits until no node is inside OpenSSL, whose locks the child could not release.
  * OpenSSL's allocations are slowed down, and show whether a thread was inside it at the fork.
- * Also tests that this wait cannot deadlock with the host's own fork handlers. */
+ * Also tests that this wait cannot deadlock with the host's own fork handlers, and that a child
+ * which has inherited a lock from another thread does not hang. */
 #include <openssl/crypto.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -14,10 +15,16 @@
 
 static unsigned allocation_count, slow_allocation_count; /* Atomic. */
 static bool is_slow, is_done;                            /* Atomic. */
+static _Thread_local pthread_barrier_t *pause_barrier;   /* Pauses the next allocation. */
 
 static void *allocate(size_t size, const char *file, int line)
 {
     (void)file, (void)line;
+    if (pause_barrier) {
+        pthread_barrier_wait(pause_barrier);
+        pthread_barrier_wait(pause_barrier);
+        pause_barrier = NULL;
+    }
     if (__atomic_load_n(&is_slow, __ATOMIC_SEQ_CST) &&
         __atomic_add_fetch(&allocation_count, 1, __ATOMIC_SEQ_CST) % SLOW_INTERVAL == 0) {
         __atomic_add_fetch(&slow_allocation_count, 1, __ATOMIC_SEQ_CST);
@@ -107,6 +114,50 @@ static void test_handler_that_waits_for_node(void)
     ok(!is_fork_inside_openssl() && !closed_before_fork, "a fork handler can close a node");
 }
 
+/* OpenSSL allocates the index under a global lock, which each new context needs. */
+static void *hold_openssl_lock(void *barrier)
+{
+    pause_barrier = barrier;
+    CRYPTO_get_ex_new_index(CRYPTO_EX_INDEX_APP, 0, NULL, NULL, NULL, NULL);
+    return NULL;
+}
+
+/* Returns the result of myco_open() in a child, or 1 if the child does not exit by itself. */
+static int open_in_child(bool has_tls)
+{
+    struct myco_options options;
+    struct myco *node;
+    char data[160], tls[160];
+    int status;
+    kit_options(&options, "third", data);
+    options.data = NULL;
+    options.client = options.no_lua = 1;
+    options.join = "127.0.0.1:1";
+    options.tls = has_tls ? kit_path("third.tls", tls) : NULL;
+    pid_t child = fork();
+    if (child == 0) {
+        alarm(60);
+        _exit(-myco_open(&node, &options, NULL));
+    }
+    if (child < 0 || waitpid(child, &status, 0) != child) bail_out("cannot fork");
+    return WIFEXITED(status) ? -WEXITSTATUS(status) : 1;
+}
+
+static void test_inherited_lock(void)
+{
+    myco_thread thread;
+    pthread_barrier_t barrier;
+    pthread_barrier_init(&barrier, NULL, 2);
+    is_int(open_in_child(true), 0, "a child opens a node with TLS");
+    if (myco_thread_start(&thread, hold_openssl_lock, &barrier)) bail_out("cannot start a thread");
+    pthread_barrier_wait(&barrier);
+    is_int(open_in_child(true), MYCO_EFORKED, "that fails if it has inherited a lock of OpenSSL");
+    is_int(open_in_child(false), 0, "a node without TLS does not need that lock");
+    pthread_barrier_wait(&barrier);
+    myco_thread_join(thread);
+    pthread_barrier_destroy(&barrier);
+}
+
 int main(void)
 {
     struct kit_ca ca;
@@ -129,5 +180,6 @@ int main(void)
     __atomic_store_n(&is_slow, false, __ATOMIC_SEQ_CST);
     test_handler_that_waits_for_node();
     test_block_that_waits_for_fork();
+    test_inherited_lock();
     return plan_done();
 }

@@ -167,11 +167,25 @@ static void *run_fork_probe(void *data)
     return NULL;
 }
 
+static bool has_special_file(const char *dir)
+{
+    static const char *const names[] = {"ca.pem", "crl.pem", "node.pem", "node.key"};
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+        char path[MYCO_OS_PATH_MAX];
+        struct myco_os_file_info file;
+        if (file_path(path, dir, names[i], NULL) == 0 && myco_os_path_info(path, &file) == 0 &&
+            file.type == MYCO_OS_SPECIAL_FILE)
+            return true;
+    }
+    return false;
+}
+
 /* fork() cannot wait for threads of the host or of other libraries, and OpenSSL's locks cannot be
  * tested. So a spare thread takes them first. If it hangs, it keeps the probe. */
 int myco_net_check_tls_after_fork(const char *tls_dir, struct myco_err *err)
 {
     myco_thread thread;
+    if (has_special_file(tls_dir)) return 0; /* A pipe can be read only once. */
     struct fork_probe *probe = myco_alloc(sizeof *probe);
     myco_text_copy(probe->dir, sizeof probe->dir, tls_dir);
     int rc = myco_thread_start(&thread, run_fork_probe, probe);

@@ -30,7 +30,7 @@ foreach(test api_bounds api_crl api_diskless api_limits api_stream_batches api_w
   myco_test(${test} LAYERS node LIBS OpenSSL::Crypto)
   target_compile_definitions(test_${test} PRIVATE MYCO_LUA_DIR="${PROJECT_SOURCE_DIR}/lua")
 endforeach()
-myco_test(api_fork LINUX_ONLY "it needs fork()" LAYERS node LIBS OpenSSL::Crypto)
+myco_test(api_fork LINUX_ONLY "it needs fork()" LAYERS node LIBS OpenSSL::Crypto -Wl,--wrap=myco_os_sleep_us)
 if(TARGET test_api_fork)
   target_compile_definitions(test_api_fork PRIVATE MYCO_LUA_DIR="${PROJECT_SOURCE_DIR}/lua")
 endif()

@@ -2,6 +2,7 @@
  * OpenSSL's allocations are slowed down, and show whether a thread was inside it at the fork.
  * Also tests that this wait cannot deadlock with the host's own fork handlers, and that a child
  * which has inherited a lock from another thread does not hang. */
+#include <fcntl.h>
 #include <openssl/crypto.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -16,6 +17,15 @@
 static unsigned allocation_count, slow_allocation_count; /* Atomic. */
 static bool is_slow, is_done;                            /* Atomic. */
 static _Thread_local pthread_barrier_t *pause_barrier;   /* Pauses the next allocation. */
+static unsigned sleep_divisor = 1;                       /* Atomic. */
+
+void __real_myco_os_sleep_us(unsigned microseconds);
+void __wrap_myco_os_sleep_us(unsigned microseconds);
+
+void __wrap_myco_os_sleep_us(unsigned microseconds)
+{
+    __real_myco_os_sleep_us(microseconds / __atomic_load_n(&sleep_divisor, __ATOMIC_SEQ_CST));
+}
 
 static void *allocate(size_t size, const char *file, int line)
 {
@@ -151,11 +161,27 @@ static void test_inherited_lock(void)
     is_int(open_in_child(true), 0, "a child opens a node with TLS");
     if (myco_thread_start(&thread, hold_openssl_lock, &barrier)) bail_out("cannot start a thread");
     pthread_barrier_wait(&barrier);
+    __atomic_store_n(&sleep_divisor, 50, __ATOMIC_SEQ_CST); /* Shortens the wait of 10 s. */
     is_int(open_in_child(true), MYCO_EFORKED, "that fails if it has inherited a lock of OpenSSL");
+    __atomic_store_n(&sleep_divisor, 1, __ATOMIC_SEQ_CST);
     is_int(open_in_child(false), 0, "a node without TLS does not need that lock");
     pthread_barrier_wait(&barrier);
     myco_thread_join(thread);
     pthread_barrier_destroy(&barrier);
+}
+
+static void test_key_from_pipe(void)
+{
+    char path[160], key[4096], pipe_path[32];
+    int ends[2], file = open(kit_path("third.tls/node.key", path), O_RDONLY);
+    ssize_t size = read(file, key, sizeof key);
+    if (size <= 0 || pipe(ends) || write(ends[1], key, (size_t)size) != size) bail_out("no pipe");
+    close(file);
+    close(ends[1]);
+    snprintf(pipe_path, sizeof pipe_path, "/proc/self/fd/%d", ends[0]);
+    if (unlink(path) || symlink(pipe_path, path)) bail_out("cannot replace the key");
+    is_int(open_in_child(true), 0, "a child opens a node whose key can be read only once");
+    close(ends[0]);
 }
 
 int main(void)
@@ -181,5 +207,6 @@ int main(void)
     test_handler_that_waits_for_node();
     test_block_that_waits_for_fork();
     test_inherited_lock();
+    test_key_from_pipe();
     return plan_done();
 }

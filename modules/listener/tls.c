@@ -134,6 +134,7 @@ bool listener_session_send(
 
 void listener_session_shut_down(struct listener_tls_session *session, struct myco_buf *out)
 {
+    MYCO_DEFER_FORK();
     if (!listener_session_is_ready(session)) return;
     SSL_shutdown(session->ssl);
     ERR_clear_error();

@@ -65,6 +65,7 @@ int main(void)
             bail_out("the handshake failed");
     }
     ok(listener_session_send(server, myco_str("hello"), &to_client), "the listener sends data");
+    listener_session_shut_down(server, &to_client);
     listener_session_free(server);
     myco_tls_session_free(client);
     listener_tls_free(tls);

@@ -174,8 +174,12 @@ local function read_response(response, count, entries, sender)
     local index <const> = not result and select(2, next(item))._index
     local name <const> = index and (item.delete and json.decode(entries[i].data).delete._index or entries[i].group)
     if name and name ~= index then
-      local check <const>, key <const> = item.delete and check_deletes or check_updates, next(item) .. name
-      if alias_results[key] == nil then alias_results[key] = check(sender, name, index, entries) end
+      local key <const> = next(item) .. name
+      if alias_results[key] == nil and item.delete then
+        alias_results[key] = check_deletes(sender, name)
+      elseif alias_results[key] == nil then
+        alias_results[key] = check_updates(sender, name, index, entries)
+      end
       result = alias_results[key]
     end
     item_results[i] = result or nil

@@ -257,8 +257,15 @@ static void on_duplicate_identity(uint64_t generation, void *data)
 {
     struct myco_core *core = data;
     if (generation == core->identity.generation && core->ready) return; /* Its duplicate stops. */
-    if (generation > core->identity.generation) core_mark_journal_incomplete(core);
-    core_fail_node_permanently(core, MYCO_EDENIED, /* The gossip layer logs this too. */
+    /* A copy gives its generation back, or its next start would supersede the running original. */
+    struct myco_identity previous = core->identity;
+    previous.generation--;
+    if (generation > core->identity.generation ||
+        (!core->joined && myco_identity_write(core->options.disk, &previous)))
+        core_mark_journal_incomplete(core);
+    /* Once it has left, it no longer outbids the gossip of the original. */
+    if (!core->joined) myco_swim_leave(core->swim);
+    core_fail_node_permanently(core, MYCO_EDENIED,
         "another process is running with this node's identity, because the data directory was "
         "copied. If this directory was restored from an older copy, move it away to join as a new "
         "node");

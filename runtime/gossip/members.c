@@ -281,18 +281,12 @@ static void add_member(
     notify_change(swim, member, NULL);
 }
 
-static int compare_u64(uint64_t a, uint64_t b)
-{
-    return a < b ? -1 : a > b;
-}
-
 /* Compares a gossiped update with the known state `pub`. Positive: the update is newer. */
 static int compare_versions(const struct myco__member_update *record, const struct myco_member *pub)
 {
-    int comparison = compare_u64(record->generation, pub->generation);
-    if (comparison == 0) comparison = compare_u64(record->incarnation, pub->incarnation);
-    if (comparison == 0) comparison = compare_u64(record->state, pub->state);
-    return comparison;
+    if (record->generation != pub->generation) return record->generation < pub->generation ? -1 : 1;
+    if (record->incarnation == pub->incarnation) return (int)record->state - (int)pub->state;
+    return record->incarnation < pub->incarnation ? -1 : 1;
 }
 
 void myco__raise_incarnation(struct myco_swim *swim, uint32_t above)
@@ -315,20 +309,15 @@ static void report_duplicate_id(struct myco_swim *swim, uint64_t generation)
 }
 
 /* Detects another process with a copy of this node's data: same generation, different address. */
-static bool is_duplicate_of_self(
-    const struct myco_member *self, const struct myco__member_update *record)
-{
-    return record->generation == self->generation && record->state == MYCO_MEMBER_ALIVE &&
-           record->addr.family != 0 && !myco_addr_equal(&record->addr, &self->addr);
-}
-
 bool myco__members_detect_duplicate(
     struct myco_swim *swim, const struct myco__member_update *record)
 {
-    if (record->id != swim->self.pub.id || !is_duplicate_of_self(&swim->self.pub, record))
-        return false;
-    report_duplicate_id(swim, record->generation);
-    return true;
+    const struct myco_member *self = &swim->self.pub;
+    bool is_duplicate = record->id == self->id && record->generation == self->generation &&
+                        record->state == MYCO_MEMBER_ALIVE && record->addr.family != 0 &&
+                        !myco_addr_equal(&record->addr, &self->addr);
+    if (is_duplicate) report_duplicate_id(swim, record->generation);
+    return is_duplicate;
 }
 
 static void merge_own_record(struct myco_swim *swim, const struct myco__member_update *record)
@@ -338,8 +327,8 @@ static void merge_own_record(struct myco_swim *swim, const struct myco__member_u
         report_duplicate_id(swim, record->generation);
         return;
     }
+    (void)myco__members_detect_duplicate(swim, record); /* The owner may leave in response. */
     if (self->state == MYCO_MEMBER_LEFT) return;
-    if (is_duplicate_of_self(self, record)) report_duplicate_id(swim, record->generation);
     bool is_same_generation = record->generation == self->generation;
     if (is_same_generation && record->incarnation >= self->incarnation &&
         (record->state != MYCO_MEMBER_ALIVE || record->incarnation > self->incarnation)) {

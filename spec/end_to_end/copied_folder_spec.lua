@@ -7,6 +7,13 @@ local task = require "mycorrizal.task"
 describe("if two nodes use copies of one data directory,", function()
   local folder, node, copy
 
+  local function start_copy()
+    copy = helper.spawn({
+      helper.build .. "/bin/mycorrizal", "run", "--name", "api-2", "--cluster", "shop", "--admin", "127.0.0.1:0",
+      "--listen", "127.0.0.1:0", "--join", node.listen, "--data", folder .. "/api-2.myco",
+    }, { log = folder .. "/api-2.log" })
+  end
+
   setup(function()
     folder = helper.new_folder()
     node = helper.start_node(folder)
@@ -15,10 +22,7 @@ describe("if two nodes use copies of one data directory,", function()
     assert.equal(0, helper.stop_node(node))
     assert.is_true(os.execute(("cp -a '%s/api-1.myco' '%s/api-2.myco'"):format(folder, folder)))
     node = helper.start_node(folder)
-    copy = helper.spawn({
-      helper.build .. "/bin/mycorrizal", "run", "--name", "api-2", "--cluster", "shop", "--admin", "127.0.0.1:0",
-      "--listen", "127.0.0.1:0", "--join", node.listen, "--data", folder .. "/api-2.myco",
-    }, { log = folder .. "/api-2.log" })
+    start_copy()
   end)
 
   teardown(function()
@@ -32,6 +36,16 @@ describe("if two nodes use copies of one data directory,", function()
     assert.equal("", copy.out)
     local log <close> = assert(io.open(folder .. "/api-2.log"))
     assert.matches("the data directory was copied", log:read("a"), 1, true)
+    assert.equal("apples", helper.pulse(node, { "get", "carts", "u:7" }).out)
+  end)
+
+  it("the copy does not displace the original when a service manager restarts it", function()
+    assert(task.deadline(15, function() return copy:wait_end() end))
+    for _ = 1, 3 do
+      start_copy()
+      assert.not_equal(0, assert(task.deadline(15, function() return copy:wait_end() end)))
+      assert.equal("", copy.out)
+    end
     assert.equal("apples", helper.pulse(node, { "get", "carts", "u:7" }).out)
   end)
 end)

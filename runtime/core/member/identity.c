@@ -29,6 +29,19 @@ static int read_file(struct myco_disk *disk, struct myco_identity *identity, str
     return is_intact ? 0 : MYCO_ECORRUPT;
 }
 
+int myco_identity_write(struct myco_disk *disk, const struct myco_identity *identity)
+{
+    struct myco_buf out = {0};
+    myco_buf_u64(&out, IDENTITY_MAGIC);
+    myco_buf_u64(&out, identity->id);
+    myco_buf_u64(&out, identity->generation);
+    myco_buf_u64(&out, identity->cluster_name_hash);
+    myco_buf_u32(&out, myco_crc32c(0, out.data, out.size));
+    int rc = disk->ops->put_blocking(disk, "node", myco_buf_as_slice(&out), 0);
+    myco_buf_free(&out);
+    return rc;
+}
+
 /* If the file is lost, the Raft log still knows the ID, but not the cluster's name. */
 int myco_identity_read(struct myco_disk *disk, struct myco_identity *identity, struct myco_err *err)
 {
@@ -107,14 +120,7 @@ int myco_identity_load(struct myco_disk *disk, struct myco_env *env, const char 
     while (!identity->id) identity->id = myco_random_u64(env);
     identity->generation++;
     identity->cluster_name_hash = hash;
-    struct myco_buf out = {0};
-    myco_buf_u64(&out, IDENTITY_MAGIC);
-    myco_buf_u64(&out, identity->id);
-    myco_buf_u64(&out, identity->generation);
-    myco_buf_u64(&out, identity->cluster_name_hash);
-    myco_buf_u32(&out, myco_crc32c(0, out.data, out.size));
-    rc = disk->ops->put_blocking(disk, "node", myco_buf_as_slice(&out), 0);
-    myco_buf_free(&out);
+    rc = myco_identity_write(disk, identity);
     return rc ? myco_err(err, rc, "cannot write the file 'node' in the data directory: %s",
                     myco_strerror(rc))
               : 0;

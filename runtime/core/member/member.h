@@ -120,6 +120,7 @@ int myco_core_evaluate_policy(struct myco_core *core, const char *kind, struct m
 /* Reads the stored identity, whose ID is 0 if there is none. Blocks. Can fail with ECORRUPT. */
 int myco_identity_read(
     struct myco_disk *disk, struct myco_identity *identity, struct myco_err *err);
+int myco_identity_write(struct myco_disk *disk, const struct myco_identity *identity);
 /* Loads or creates the identity, with a new generation. Blocks. Errors: EWRONGCLUSTER, ECORRUPT. */
 int myco_identity_load(struct myco_disk *disk, struct myco_env *env, const char *cluster,
     struct myco_identity *identity, struct myco_err *err);

@@ -264,7 +264,9 @@ static enum myco_decrypt_status verify_and_decrypt(
     struct ring_key *key = read_header(bytes, header) ? find_key(ring, header->key) : NULL;
     if (!key) return MYCO_DECRYPT_BAD_KEY;
     struct sender_state *sender = find_sender(ring, header->id, header->generation);
-    if (sender && is_replay(sender, header->counter)) return MYCO_DECRYPT_REPLAYED;
+    /* A copy of this node repeats its counters at each start, and must be told of the original. */
+    bool is_copy = header->id == key->own_id && header->generation == key->own_generation;
+    if (sender && !is_copy && is_replay(sender, header->counter)) return MYCO_DECRYPT_REPLAYED;
     const struct session_key *session = find_session(sender, header->key);
     struct session_key derived;
     if (!session) {

@@ -10,8 +10,8 @@
  *   |               plaintext, but authenticated              |
  *
  * Each process encrypts with its own key, HKDF(ring key, sender | generation), and uses a counter
- * as the nonce. No two processes share a generation, because it is synced to disk before any
- * networking. So no nonce repeats under one key.
+ * as the nonce. The generation is synced to disk before any networking, so no nonce repeats under
+ * one key, unless a process runs on a copy of a data directory.
  *
  * Against replays, a receiver tracks each sender's highest counter and a window of 256 counters,
  * and drops duplicates and older datagrams. The window is lost in a restart, so a recorded datagram

@@ -11,17 +11,21 @@ describe("if two nodes use copies of one data directory,", function()
     copy = helper.spawn({
       helper.build .. "/bin/mycorrizal", "run", "--name", "api-2", "--cluster", "shop", "--admin", "127.0.0.1:0",
       "--listen", "127.0.0.1:0", "--join", node.listen, "--data", folder .. "/api-2.myco",
+      "--key", folder .. "/gossip.key",
     }, { log = folder .. "/api-2.log" })
   end
 
   setup(function()
     folder = helper.new_folder()
-    node = helper.start_node(folder)
+    -- With encrypted gossip, each start of the copy repeats the datagram counters of the one before.
+    local key = folder .. "/gossip.key"
+    assert.is_true(os.execute(("umask 077 && head -c 32 /dev/urandom | base64 >'%s'"):format(key)))
+    node = helper.start_node(folder, "--key", key)
     assert.equal(0, helper.pulse(node, { "septum", "create", "carts" }).status)
     assert.equal(0, helper.pulse(node, { "put", "carts", "u:7", "apples" }).status)
     assert.equal(0, helper.stop_node(node))
     assert.is_true(os.execute(("cp -a '%s/api-1.myco' '%s/api-2.myco'"):format(folder, folder)))
-    node = helper.start_node(folder)
+    node = helper.start_node(folder, "--key", key)
     start_copy()
   end)
 

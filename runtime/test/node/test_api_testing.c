@@ -180,6 +180,19 @@ static void test_crash_ends_leadership(void)
     myco_test_close(test);
 }
 
+static void test_slow_clock(void)
+{
+    struct myco *node;
+    struct myco_test *test =
+        open_cluster((struct myco_test_options){.nodes = 1, .slow_clock = 1}, &node);
+    uint64_t started_ms = myco_time_ms(node);
+    must(myco_test_advance(test, HOUR_MS, &err));
+    is_int((myco_time_ms(node) - started_ms) / HOUR_MS, 1, "a slow clock advances as requested");
+    is_int(myco_test_step(test, UINT64_MAX, &err), MYCO_EINVAL,
+        "a step of more than 100 years is rejected with a slow clock");
+    myco_test_close(test);
+}
+
 static void test_wrong_calls(void)
 {
     struct myco *node;
@@ -189,7 +202,15 @@ static void test_wrong_calls(void)
     options.nodes = MYCO_TEST_NODES_MAX + 1;
     is_int(myco_test_open(&test, &options, &err), MYCO_EINVAL,
         "a cluster with too many nodes is rejected");
+    is_int(myco_test_open(&test, &(struct myco_test_options){0}, &err), MYCO_EINVAL,
+        "options without their size are rejected");
+    is_int(myco_test_open(NULL, NULL, &err), MYCO_EINVAL, "opening into NULL is rejected");
     must(myco_test_open(&test, NULL, &err));
+    is_int(
+        myco_test_start(test, 0, NULL, NULL, &err), MYCO_EINVAL, "starting into NULL is rejected");
+    is_int(myco_test_crash(test, 1, &err), MYCO_EINVAL, "crashing an unknown node is rejected");
+    is_int(myco_test_set_link(test, 1, 0, false, &err), MYCO_EINVAL,
+        "a link from an unknown node is rejected");
     is_int(myco_test_start(test, 1, NULL, &node, &err), MYCO_EINVAL,
         "starting an unknown node is rejected");
     bad_options.listen = "nonsense";
@@ -216,6 +237,7 @@ int main(void)
     test_callback_queue();
     test_crash_hands_nothing_over();
     test_crash_ends_leadership();
+    test_slow_clock();
     test_wrong_calls();
     return plan_done();
 }

@@ -105,6 +105,25 @@ static void test_window(unsigned publisher)
     bus_world_free(world);
 }
 
+static void test_options(void)
+{
+    struct bus_world *world = bus_world_new();
+    struct myco_bus *bus = world->nodes[0].bus;
+    struct ear ear = {0};
+    struct myco_sub_options unknown = {.window = 1, .slow = MYCO_SLOW_DISCONNECT + 1},
+                            no_window = {.waiting_max = KIB};
+    is_int(myco_bus_subscribe_with(bus, myco_str("n"), &unknown, on_ear, &ear, &ear.sub, NULL),
+        MYCO_EINVAL, "an unknown value of the option slow is rejected");
+    is_int(myco_bus_subscribe_with(bus, myco_str("n"), &no_window, on_ear, &ear, &ear.sub, NULL),
+        MYCO_EINVAL, "the option waiting_max requires a window");
+    is_int(myco_bus_subscribe_with(bus, myco_str("n"), NULL, on_ear, &ear, &ear.sub, NULL), 0,
+        "the options may be NULL");
+    say(world, 0, "n", "x", NULL);
+    pump(world);
+    is_int(ear.count, 1, "only the accepted subscription receives a message");
+    bus_world_free(world);
+}
+
 static void test_drop(unsigned publisher, enum myco_slow slow)
 {
     struct bus_world *world = bus_world_new();
@@ -339,6 +358,88 @@ static void test_least_busy(void)
     bus_world_free(world);
 }
 
+static void test_stuck_group(void)
+{
+    struct bus_world *world = bus_world_new();
+    struct slowpoke stuck = {0};
+    struct ear other = {0}, spare = {0};
+    connect_all(world);
+    listen_slowly(
+        world, 1, &stuck, "n", &(struct myco_sub_options){.queue = "workers", .window = 1000});
+    pump(world);
+    world->wires[0][1].stuck = true;
+    uint32_t sent = 0;
+    while (sent < 20 && send_number(world, 0, sent + 1, MIB) == 0) sent++;
+    is_int(send_number(world, 0, sent + 1, MIB), MYCO_EFULL,
+        "a publisher waits if no member of a group has credit");
+    myco_sim_run_for(world->sim, 1500);
+    is_int(send_number(world, 0, sent + 1, MIB), MYCO_EFULL,
+        "a publish still fails if the stalled group is its only receiver");
+    listen(world, 0, &other, "n", NULL);
+    is_int(send_number(world, 0, ++sent, MIB), 0, "a stalled group does not block other receivers");
+    is_int(world->nodes[0].env->metrics->values[MYCO_METRIC_DROPPED], 1,
+        "the metric counts the message that the stalled group missed");
+
+    listen(world, 2, &spare, "n", "workers");
+    pump(world);
+    send_number(world, 0, sent + 1, MIB);
+    pump(world);
+    is_int(spare.count, 1, "a member with credit gets the message instead of the stalled member");
+    world->wires[0][1].stuck = false;
+    pump(world);
+    myco_sim_run_for(world->sim, 300);
+    pump(world);
+    handle_all(&stuck);
+    is_int(stuck.count, sent - 1, "the recovered member receives the messages that were in flight");
+    is_int(stuck.missed, 1, "the recovered member gets a gap report for the dropped message");
+    bus_world_free(world);
+}
+
+/* ── Lost messages ──────────────────────────────────────────────────────────────────────────── */
+
+static void test_reported_loss(void)
+{
+    struct bus_world *world = bus_world_new();
+    struct slowpoke slowpoke = {0};
+    listen_slowly(world, 0, &slowpoke, ">", &(struct myco_sub_options){.window = 1});
+    myco_bus_report_loss(world->nodes[0].bus, myco_str(""));
+    pump(world);
+    is_int(slowpoke.gaps, 0, "a loss on an invalid subject reaches no subscriber");
+    myco_bus_report_loss(world->nodes[0].bus, myco_str("n"));
+    pump(world);
+    is_int(slowpoke.missed, 1, "a loss on a matching subject is reported as a gap");
+    bus_world_free(world);
+}
+
+static void unsubscribe_on_gap(uint64_t missed, bool ended, void *data)
+{
+    struct slowpoke *slowpoke = data;
+    on_gap(missed, ended, data);
+    myco_bus_unsubscribe(slowpoke->world->nodes[0].bus, slowpoke->sub);
+}
+
+static void test_unsubscribe_on_gap(void)
+{
+    struct bus_world *world = bus_world_new();
+    struct slowpoke slowpoke = {.world = world};
+    struct myco_sub_options options = {.window = 1,
+        .slow = MYCO_SLOW_DROP_OLDEST,
+        .waiting_max = 20 * KIB,
+        .gap = unsubscribe_on_gap};
+    if (myco_bus_subscribe_with(
+            world->nodes[0].bus, myco_str("n"), &options, on_slow, &slowpoke, &slowpoke.sub, NULL))
+        bail_out("subscribe");
+    for (uint32_t i = 1; i <= 100; i++) {
+        send_number(world, 0, i, KIB);
+        pump(world);
+    }
+    handled(&slowpoke, 1);
+    pump(world);
+    ok(slowpoke.gaps == 1 && slowpoke.count == 1,
+        "no queued message is delivered after the gap callback unsubscribes");
+    bus_world_free(world);
+}
+
 /* ── The policy ─────────────────────────────────────────────────────────────────────────────── */
 
 static unsigned asked;
@@ -379,6 +480,7 @@ int main(void)
 {
     test_window(0);
     test_window(1);
+    test_options();
     test_drop(0, MYCO_SLOW_DROP_OLDEST);
     test_drop(1, MYCO_SLOW_POLICY);
     test_drop(0, MYCO_SLOW_DROP_NEWEST);
@@ -390,6 +492,9 @@ int main(void)
     test_stuck();
     test_lost_answers();
     test_least_busy();
+    test_stuck_group();
+    test_reported_loss();
+    test_unsubscribe_on_gap();
     test_policy();
     return plan_done();
 }

@@ -142,6 +142,24 @@ describe("the postgres-changes source", function()
       run()
       assert_equal "t"
     end)
+
+    it("copies a table again that was recreated just before the stream started", function()
+      server:ask "create table u (id int primary key); insert into u values (1)"
+      run()
+      local handle = assert(source:open(ALL))
+      server:ask "drop table u; create table u (id int primary key); insert into u values (2); insert into t values (3)"
+      finish(handle)
+      assert_equal "t"
+      assert_equal "u"
+    end)
+
+    it("stops if a table that is also listed by name was recreated just before the stream started", function()
+      local options <const> = { tables = { "t", "public.*" } }
+      run(options)
+      local handle = assert(source:open(options))
+      server:ask "drop table t; create table t (id int primary key); insert into t values (2)"
+      assert.matches("public.t.*Use %-%-from start", (select(2, source:read(handle))))
+    end)
   end)
 
   describe("with a table that has no primary key", function()

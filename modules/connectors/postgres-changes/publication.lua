@@ -201,19 +201,22 @@ local function is_fully_published(relation, schema, is_published)
   return false
 end
 
--- Returns a copy of a table's definition without the partitions that have been dropped since they were listed.
-local function without_dropped_leaves(session, relation)
-  if not relation.leaves then return relation end
-  local listed <const>, remaining <const> = {}, {}
-  for i, leaf in ipairs(relation.leaves) do listed[i] = leaf.oid end
+-- Returns a table's definition without the partitions that were dropped since they were listed, or false if the table
+-- itself was dropped.
+local function without_dropped(session, relation)
+  local listed <const>, leaves <const> = { relation.oid }, relation.leaves and {}
+  for i, leaf in ipairs(relation.leaves or {}) do listed[i + 1] = leaf.oid end
   local oids <const>, message <const>, code <const> =
     query_oids(session, ("select oid from pg_class where oid = any ('{%s}')"):format(table.concat(listed, ",")))
   if not oids then return nil, message, code end
-  for i, oid in ipairs(oids) do remaining[i] = { oid = oid } end
-  return { oid = relation.oid, is_partitioned = relation.is_partitioned, leaves = remaining }
+  local exists <const> = oid_set(oids)
+  for _, leaf in ipairs(relation.leaves or {}) do leaves[#leaves + 1] = exists[leaf.oid] and leaf or nil end
+  return exists[relation.oid] and { oid = relation.oid, is_partitioned = relation.is_partitioned, leaves = leaves }
+    or false
 end
 
---- Returns the name of a wanted table that the publication does not contain, or false if it contains all of them.
+--- Returns the name of a wanted table that the publication does not contain, or false if it contains all of them. A
+--- table that was dropped since it was listed is left to the next check of the catalog.
 ---@param session connectors.postgres.session
 ---@param state connectors.changes.state
 ---@param wanted_tables connectors.changes.table[]
@@ -227,9 +230,9 @@ function M.find_unpublished(session, state, wanted_tables)
   for _, relation in ipairs(wanted_tables) do
     local schema <const> = state.schemas[relation.name]
     if not is_fully_published(relation, schema, is_published) then
-      local current <const>, failure <const>, failure_code <const> = without_dropped_leaves(session, relation)
-      if not current then return nil, failure, failure_code end
-      if not is_fully_published(current, schema, is_published) then return relation.name end
+      local current <const>, failure <const>, failure_code <const> = without_dropped(session, relation)
+      if current == nil then return nil, failure, failure_code end
+      if current and not is_fully_published(current, schema, is_published) then return relation.name end
     end
   end
   return false

@@ -1,4 +1,5 @@
 local session_resources <const> = require "mycorrizal.util.session_resources"
+local task <const> = require "mycorrizal.task"
 
 describe("the list of a session's open resources", function()
   it("is complete and ordered while the garbage collector closes unreferenced resources", function()
@@ -14,5 +15,20 @@ describe("the list of a session's open resources", function()
       end
       assert.equal(round, found)
     end
+  end)
+end)
+
+describe("an idle resource", function()
+  it("does not keep the task that last ran its handler", function()
+    local resource <const> = session_resources.track(setmetatable({ working = 0, has_work = true }, {}))
+    local workers <const> = setmetatable({}, { __mode = "v" })
+    task.serve(resource, function() return resource.has_work end, function()
+      workers[1], resource.has_work = task.current(), false
+    end)
+    while resource.working > 0 do task.yield() end
+    task.sleep "1ms"
+    collectgarbage()
+    assert.is_false(resource.has_work)
+    assert.is_nil(workers[1])
   end)
 end)

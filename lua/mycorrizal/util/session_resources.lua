@@ -177,6 +177,8 @@ function M.acquirer_of(lock) return acquisitions[lock].task end
 ---@param object table
 function M.untrack(object)
   sequence_by_object[object], pinned[object] = nil, nil
+  local served <const> = rawget(object, "serves") -- An idle resource must not keep the coroutine of its last task.
+  if served and M.worker_of(served) == object then rawset(served, "oldest_worker", nil) end
 end
 
 --- Marks a new task as one that runs the handlers of `resource`. When the owner ends, such a task and what its handler
@@ -210,10 +212,7 @@ end
 --- Returns the oldest task that runs the handlers of a resource, if any.
 ---@param resource table
 ---@return table?
-function M.worker_of(resource)
-  local worker <const> = rawget(resource, "oldest_worker")
-  return worker and worker.status == "running" and worker or nil
-end
+function M.worker_of(resource) return rawget(resource, "oldest_worker") end
 
 --- Returns the open resources whose field `node` is this node, and the tasks that run their handlers, oldest first.
 ---@param node myco.node

@@ -34,6 +34,10 @@ local function wait_for_memory(cluster, what, is_right)
   end, "500ms")
 end
 
+local function wait_for_placement(cluster)
+  helper.wait_until("the placement", 120, function() return cluster:ask(1, "is_balanced") end)
+end
+
 local function start(memory)
   local cluster <const> = clusters.new { memory = memory }
   cluster:start(1, 3)
@@ -70,7 +74,7 @@ function formula.run()
   for _, mix in ipairs { { 200, 0, 0 }, { 0, 100, 0 }, { 0, 0, 10000 }, { 100, 50, 5000 } } do
     local cluster <close> = start "1GiB"
     cluster:ask(1, "call", FILE, formula.name, "fill", table.unpack(mix))
-    helper.wait_until("the placement", 120, function() return cluster:ask(1, "is_balanced") end)
+    wait_for_placement(cluster)
     local what <const> = ("%d keys, %d septa and %d watches"):format(mix[1] * KEYS_PER_BATCH, mix[2], mix[3])
     lines[#lines + 1] = helper.wait_until(what, 30, function() -- The metric of the data lags by up to a second.
       local estimate <const> = cluster:ask(1, "call", FILE, formula.name, "estimate", mix[1])
@@ -125,6 +129,7 @@ function full.run()
   for i = 1, 3 do
     cluster:stop(i)
     cluster:start(i)
+    wait_for_placement(cluster) -- Two full nodes have no room for the last copies of a third.
   end
   assert(call "count" == count, "keys were lost")
   cluster:measure()

@@ -28,8 +28,8 @@ local MODULES <const> = [[
   traces traces.span traces.context discovery.kit modules.loader modules testing
 ]]
 
--- Classes that appear in public signatures, but have no section because their modules are internal.
-local INTERNAL <const> = "access workflows traces.export traces.counts udp http.response"
+-- Internal classes that appear in public signatures or modules. They have no section.
+local INTERNAL <const> = "access workflows traces.export traces.counts udp http.response watch.source"
 
 local function public_modules()
   local names <const> = {}
@@ -90,7 +90,9 @@ local function group(entries)
   for _, entry in ipairs(entries) do
     local owner <const> = entry.name:match("^(.-)[.:]")
     if entry.class then
-      section_of(entry.name).class = entry
+      if not (" %s "):format(INTERNAL):find((" %s "):format(entry.name), 1, true) then
+        section_of(entry.name).class = entry
+      end
     elseif entry.owner then
       table.insert(section_of((entry.owner:gsub("^myco%.", ""))).functions, entry)
     elseif not entry.inside or is_in_library(entry, owner) then

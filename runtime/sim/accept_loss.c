@@ -12,6 +12,8 @@
 #define SEPTUM_NAME     "risky"
 #define KEYS            24
 #define STEP_TIMEOUT_MS 20000
+#define RETRY_PAUSE_MS  200
+#define ATTEMPTS_MAX    50
 
 struct sim_data_loss {
     uint64_t septum_id;
@@ -83,6 +85,30 @@ static struct call_result put_key(struct sim_world *world, struct sim_data_loss 
     return await_call(call, "a put");
 }
 
+static struct call_result get_key(struct sim_world *world, struct sim_data_loss *loss, unsigned key)
+{
+    struct call_result *call = new_call(world);
+    char key_text[16];
+    snprintf(key_text, sizeof key_text, "r%u", key);
+    myco_core_get(leader_or_any_core(world), loss->septum_id, myco_str(key_text),
+        STEP_TIMEOUT_MS / 2, store_call_result, call);
+    return await_call(call, "a get");
+}
+
+typedef struct call_result (*key_call)(struct sim_world *, struct sim_data_loss *, unsigned key);
+
+/* Repeats a call that the node refuses because the workloads fill a small limit of operations. */
+static struct call_result call_when_admitted(
+    key_call call, struct sim_world *world, struct sim_data_loss *loss, unsigned key)
+{
+    struct call_result result = call(world, loss, key);
+    for (unsigned i = 1; i < ATTEMPTS_MAX && result.status == MYCO_EFULL; i++) {
+        myco_sim_run_for(world->sim, RETRY_PAUSE_MS);
+        result = call(world, loss, key);
+    }
+    return result;
+}
+
 static int accept_loss(struct sim_world *world, unsigned flags)
 {
     struct call_result *call = new_call(world);
@@ -101,7 +127,7 @@ struct sim_data_loss *sim_data_loss_prepare(struct sim_world *world)
     if (world->violation[0]) return loss;
     loss->septum_id = result.version;
     for (unsigned key = 0; key < KEYS && !world->violation[0]; key++) {
-        result = put_key(world, loss, key);
+        result = call_when_admitted(put_key, world, loss, key);
         loss->versions[key] = result.version;
         if (result.status)
             sim_fail(world, "r%u can't be put: %s", key, myco_errname(result.status));
@@ -134,12 +160,7 @@ void sim_data_loss_record(struct sim_world *world, struct sim_data_loss *loss, u
 
 static void check_key(struct sim_world *world, struct sim_data_loss *loss, unsigned key)
 {
-    struct call_result *call = new_call(world);
-    char key_text[16];
-    snprintf(key_text, sizeof key_text, "r%u", key);
-    myco_core_get(leader_or_any_core(world), loss->septum_id, myco_str(key_text),
-        STEP_TIMEOUT_MS / 2, store_call_result, call);
-    struct call_result result = await_call(call, "a get");
+    struct call_result result = call_when_admitted(get_key, world, loss, key);
     if (world->violation[0]) return;
     /* A lost shard is restored from the object store if it was backed up before the loss. */
     bool is_restored = result.status == 0 && core_backup_store(leader_or_any_core(world));
@@ -148,7 +169,7 @@ static void check_key(struct sim_world *world, struct sim_data_loss *loss, unsig
         sim_fail(world, "r%u, %s, reads %s", key, expected_status ? "lost" : "not lost",
             myco_errname(result.status));
     if (world->violation[0]) return;
-    result = put_key(world, loss, key);
+    result = call_when_admitted(put_key, world, loss, key);
     if (result.status || result.version <= loss->versions[key])
         sim_fail(world, "r%u is put after a loss: %s, version %llu after %llu", key,
             myco_errname(result.status), (unsigned long long)result.version,
@@ -160,9 +181,9 @@ static void check_key(struct sim_world *world, struct sim_data_loss *loss, unsig
 void sim_accept_data_loss(struct sim_world *world, struct sim_data_loss *loss)
 {
     int status = MYCO_EBUSY;
-    for (unsigned i = 0; i < 50 && status && !world->violation[0]; i++) {
+    for (unsigned i = 0; i < ATTEMPTS_MAX && status && !world->violation[0]; i++) {
         status = accept_loss(world, 0);
-        if (status) myco_sim_run_for(world->sim, 200);
+        if (status) myco_sim_run_for(world->sim, RETRY_PAUSE_MS);
     }
     if (!world->violation[0] && status)
         sim_fail(world, "a loss can't be accepted: %s", myco_errname(status));

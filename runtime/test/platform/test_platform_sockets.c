@@ -142,7 +142,7 @@ static void *signal_repeatedly(void *wakeup)
     return NULL;
 }
 
-/* Each signal is one byte on the socket. */
+/* Each signal is one byte on the socket. TCP may deliver some bytes only after others were read. */
 static void test_concurrent_signals(void)
 {
     struct myco_os_wakeup wakeup;
@@ -152,9 +152,11 @@ static void test_concurrent_signals(void)
         bail_out("cannot start the second sender");
     signal_repeatedly(&wakeup);
     myco_thread_join(thread);
-    kit_sleep_ms(QUIET_MS);
-    is_int(myco_os_socket_receive(wakeup.reader, bytes, sizeof bytes, false), sizeof bytes,
-        "no signal is lost when two threads send at once");
+    ptrdiff_t received = 0, size;
+    while (received < 2 * SIGNALS_PER_THREAD && becomes_readable(wakeup.reader) &&
+           (size = myco_os_socket_receive(wakeup.reader, bytes, sizeof bytes, false)) > 0)
+        received += size;
+    is_int(received, 2 * SIGNALS_PER_THREAD, "no signal is lost when two threads send at once");
     myco_os_wakeup_close(&wakeup);
 }
 #endif

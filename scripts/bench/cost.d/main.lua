@@ -20,7 +20,8 @@ local LISTED_RATIO_MIN <const> = 1.25 -- Below it, an exception is obsolete.
 local SMALL_SAMPLES <const>, LARGE_SAMPLES_MAX <const> = 2, 10
 local MARGIN <const> = 0.8 -- Above this share of the limit, sampling continues, so that the reported ratio is exact.
 -- A smaller count is rounded up to these. They cover some idle iterations of the event loop, and longer numbers.
-local INSTRUCTIONS_MIN <const>, BYTES_MIN <const> = 10000, 256
+-- The bytes also cover Raft's periodic progress record (512 bytes), which is in every sample on a slow machine.
+local INSTRUCTIONS_MIN <const>, BYTES_MIN <const> = 10000, 640
 local SAMPLE_TIMEOUT <const> = "2m"
 
 local exceptions <const> = tables.exceptions()

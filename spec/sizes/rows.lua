@@ -296,7 +296,11 @@ return {
   {
     name = "jobs", size = 2000000, is_stored = true, settings = with_much_memory,
     create = function(node, size)
-      in_parallel(size, function() assert(node.jobs:push("x", "v")) end, 4096)
+      local function push() assert(node.jobs:push("x", "v")) end
+      push()
+      -- The queue is one shard. If a node lacked it, each restart would copy all jobs or none, depending on its timing.
+      assert(node.mycel:alter("_timed", { replicas = 2 }))
+      in_parallel(size - 1, push, 4096)
     end,
     count = function(node)
       assert(#assert(node.jobs:list "x") == 1000)

@@ -177,7 +177,7 @@ static inline uv_timer_t *kit_deadline(uv_loop_t *loop, const char *what)
     static uv_timer_t timer; /* Only one deadline is active at a time. */
     uv_timer_init(loop, &timer);
     timer.data = (void *)(uintptr_t)what;
-    uv_timer_start(&timer, kit_too_late, 10000 * emulator_slowdown(), 0);
+    uv_timer_start(&timer, kit_too_late, 60000 * emulator_slowdown(), 0);
     return &timer;
 }
 

@@ -14,9 +14,21 @@ local function describe(size, run)
     size, run.cpu_s, run.peak_memory >> 20, run.restart_cpu_s, run.stall_ms)
 end
 
+--- Returns the mean of the row's runs at the small size.
+local function run_small(row, size)
+  local count <const>, sums <const> = row.small_runs or 1, {}
+  for _ = 1, count do
+    for name, value in pairs(scenario.run(row, size)) do sums[name] = (sums[name] or 0) + value end
+  end
+  return {
+    cpu_s = sums.cpu_s / count, peak_memory = sums.peak_memory // count, restart_cpu_s = sums.restart_cpu_s / count,
+    stall_ms = sums.stall_ms / count,
+  }
+end
+
 local function compare_sizes(row)
   local small_size <const> = row.small_size or (row.size + 9) // 10
-  local small_run <const> = task.spawn(scenario.run, row, small_size)
+  local small_run <const> = task.spawn(run_small, row, small_size)
   local large <const> = scenario.run(row, row.size)
   local small <const> = assert(small_run:join())
   local text <const> = describe(small_size, small) .. "\n" .. describe(row.size, large)

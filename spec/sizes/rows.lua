@@ -10,6 +10,8 @@ local task <const> = require "mycorrizal.task"
 ---@field size integer The limit of docs/limits.md, or the largest size that is tested.
 ---@field limit integer? If it is above `size`, for `scripts/sizes NAME=SIZE`.
 ---@field small_size integer? (default: a tenth)
+---@field small_runs integer? The number of consecutive runs at that size (default: 1). A machine's speed varies over
+--- time, so if nearly all of the cost is linear, they must last about as long as the run at the limit.
 ---@field settings (fun(size: integer): table)? For spec.sizes.cluster.
 ---@field create fun(node: myco.node, size: integer)
 ---@field is_stored boolean? Unless true, the items end with the first node's process, which creates them again.
@@ -294,7 +296,7 @@ return {
     end,
   },
   {
-    name = "jobs", size = 2000000, is_stored = true, settings = with_much_memory,
+    name = "jobs", size = 2000000, small_runs = 7, is_stored = true, settings = with_much_memory,
     create = function(node, size)
       local function push() assert(node.jobs:push("x", "v")) end
       push()

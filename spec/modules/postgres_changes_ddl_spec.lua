@@ -228,11 +228,14 @@ describe("postgres-changes after DDL", function()
     local database <const> = server:database "dropped_leaf"
     local oid <const> = database:ask [[create table leaf (id int); create publication p;
       select 'leaf'::regclass::oid]]
+    local root_oid <const> = tonumber(database:ask [[create table root (id int) partition by range (id);
+      alter table root attach partition leaf default; select 'root'::regclass::oid]])
     local parameters <const> = assert(connection_options.read({ url = database.url }, { name = "spec" }))
     local session <const> = assert(sessions.open(parameters, 60))
     finally(function() session:close() end)
     local state <const> = { publication = "p", schemas = { root = { partitions = { [oid] = {} } } } }
-    local wanted <const> = { { name = "root", oid = 1, is_partitioned = true, leaves = { { oid = tonumber(oid) } } } }
+    local leaves <const> = { { oid = tonumber(oid) } }
+    local wanted <const> = { { name = "root", oid = root_oid, is_partitioned = true, leaves = leaves } }
     assert.equal("root", publication.find_unpublished(session, state, wanted))
     database:ask "drop table leaf"
     assert.is_false(publication.find_unpublished(session, state, wanted))

@@ -46,10 +46,11 @@ return {
     },
   },
   -- These two only show that the other benchmarks still run, so only the gate of scripts/bench/ has them.
+  -- Their setup installs each peer that several commands need, because concurrent installations would conflict.
   {
     name = "benchmarks", minutes = 1.5, is_gate_only = true,
     about = "A short form of each other benchmark of the core",
-    setup = "scripts/setup --bench",
+    setup = "scripts/setup --bench && scripts/tools/valkey install && scripts/tools/nats-server install",
     commands = {
       { "scripts/bench/embedded --scale 1 --rounds 1 --time 50", report = "\n3 +scan " },
       { "scripts/bench/jetstream-storage --scale 1 subjects replay acks", report = "\npostponed%-ack%-sync%-us " },
@@ -87,7 +88,7 @@ return {
   {
     name = "workflow-benchmarks", minutes = 1.5, is_gate_only = true,
     about = "A short form of each other benchmark of workflows",
-    setup = "scripts/setup --bench",
+    setup = "scripts/setup --bench && scripts/tools/pipeline-peers install",
     commands = {
       { "scripts/bench/changes 2 5000" },
       { "ROUNDS=1 scripts/bench/connectors sqlite" },

@@ -224,6 +224,10 @@ static void begin_request(struct http_connection *connection)
         reject_request(connection, 503, "the server has too many open connections: retry later");
         return;
     }
+    if (http_server_limits(connection->server)->is_closing) {
+        reject_request(connection, 503, "the server is shutting down");
+        return;
+    }
     int status = http_server_route_request(connection->server, exchange, &route, &allowed_methods);
     if (status)
         respond_without_route(connection, status, &allowed_methods);

@@ -305,6 +305,13 @@ static int open_inbox(lua_State *L)
     return push_error(L, &err);
 }
 
+/* accept(): lets the server accept connections. */
+static int accept_connections(lua_State *L)
+{
+    http_server_accept(check_inbox(L)->server);
+    return 0;
+}
+
 /* close(): closes the inbox. Responses in progress are still sent. */
 static int close_inbox(lua_State *L)
 {
@@ -424,8 +431,8 @@ int luaopen_http(lua_State *L)
 {
     static const luaL_Reg inbox_methods[] = {{"event", push_event_descriptor},
         {"address", push_address}, {"route", add_route}, {"unroute", remove_route},
-        {"take", pop_event}, {"counts", push_stats}, {"close", close_inbox}, {"__gc", close_inbox},
-        {NULL, NULL}};
+        {"accept", accept_connections}, {"take", pop_event}, {"counts", push_stats},
+        {"close", close_inbox}, {"__gc", close_inbox}, {NULL, NULL}};
     static const luaL_Reg exchange_methods[] = {{"request", push_request},
         {"answer", send_response}, {"begin", begin_response}, {"upgrade", upgrade_to_websocket},
         {"took", consume_message}, {"send", send_chunk}, {"finish", finish_response},

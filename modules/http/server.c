@@ -27,7 +27,7 @@ void http_server_unref(struct http_server *server)
     if (atomic_fetch_sub(&server->refcount, 1) != 1) return;
     myco_race_acquire(server);
     myco_mutex_destroy(&server->lock);
-    myco_cond_destroy(&server->listener_closed);
+    myco_cond_destroy(&server->state_changed);
     myco_free(server->options);
     myco_free(server);
 }
@@ -180,7 +180,7 @@ static struct http_server *create_server(const struct http_options *options, str
     struct http_server *server = myco_alloc(sizeof *server);
     atomic_init(&server->refcount, 1);
     myco_mutex_init(&server->lock);
-    myco_cond_init(&server->listener_closed);
+    myco_cond_init(&server->state_changed);
     server->output_tail = &server->output_head;
     server->options = format_options(options);
     server->limits = (struct http_limits){
@@ -231,27 +231,37 @@ struct http_server *http_server_open(const struct http_options *options, struct 
     return server;
 }
 
+void http_server_accept(struct http_server *server)
+{
+    myco_mutex_lock(&server->lock);
+    server->may_accept = true;
+    myco_cond_broadcast(&server->state_changed);
+    myco_mutex_unlock(&server->lock);
+}
+
 static void stop_server(struct http_server *server)
 {
     struct http_server **link = &open_servers;
     while (*link != server) link = &(*link)->next;
     *link = server->next;
     myco_mutex_lock(&server->lock);
-    server->is_closing = true;
+    server->is_closing = server->may_accept = true; /* Only a running loop closes the listener. */
+    myco_cond_broadcast(&server->state_changed);
     myco_wakeup_send(&server->wakeup);
-    while (!server->is_listener_closed) myco_cond_wait(&server->listener_closed, &server->lock);
+    while (!server->is_listener_closed) myco_cond_wait(&server->state_changed, &server->lock);
     myco_mutex_unlock(&server->lock);
 }
 
 void http_server_close(struct http_server *server, struct http_inbox *inbox)
 {
+    myco_mutex_lock(&open_servers_lock);
+    bool is_last_inbox = --server->inbox_count == 0;
+    if (is_last_inbox) stop_server(server);
+    /* If the routes were removed first, a stopping server could respond with 404. */
     for (struct http_route *route = remove_routes(server, inbox, 0), *next; route; route = next) {
         next = route->next;
         http_route_free(route);
     }
-    myco_mutex_lock(&open_servers_lock);
-    bool is_last_inbox = --server->inbox_count == 0;
-    if (is_last_inbox) stop_server(server);
     myco_mutex_unlock(&open_servers_lock);
     if (is_last_inbox) http_server_unref(server);
 }

@@ -22,6 +22,8 @@ struct http_server;
  * the same. Returns NULL and sets `err` on failure (such as EADDRINUSE, EDENIED or EINVAL). Each
  * successful call must be matched by http_server_close(). */
 struct http_server *http_server_open(const struct http_options *options, struct myco_err *err);
+/* Starts to accept connections. Until then they wait, so that they find all initial routes. */
+void http_server_accept(struct http_server *server);
 /* Removes the routes of `inbox`. If nobody else shares the server, also stops it: the listening
  * socket is closed when the call returns, but responses in progress are still sent. */
 void http_server_close(struct http_server *server, struct http_inbox *inbox);

@@ -20,10 +20,10 @@ struct http_server {
     unsigned inbox_count;
 
     myco_mutex lock;
-    myco_cond listener_closed; /* Signalled when the listener has closed */
+    myco_cond state_changed; /* Broadcast when `may_accept` or `is_listener_closed` is set */
     struct http_route *routes;
     struct http_output *output_head, **output_tail;
-    bool is_closing, is_listener_closed, is_stopped;
+    bool may_accept, is_closing, is_listener_closed, is_stopped;
     atomic_size_t buffered_bytes;
     atomic_uint connection_count;
     atomic_ullong request_count, rejected_count;

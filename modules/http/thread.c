@@ -96,7 +96,7 @@ static void stop_listening(struct http_server *server)
     close_sockets(server, true);
     myco_mutex_lock(&server->lock);
     server->is_listener_closed = true;
-    myco_cond_signal(&server->listener_closed);
+    myco_cond_broadcast(&server->state_changed);
     myco_mutex_unlock(&server->lock);
     http_thread_stop_if_drained(server);
 }
@@ -121,6 +121,9 @@ static void run_and_close_loop(uv_loop_t *loop)
 static void *run_thread(void *data)
 {
     struct http_server *server = data;
+    myco_mutex_lock(&server->lock);
+    while (!server->may_accept) myco_cond_wait(&server->state_changed, &server->lock);
+    myco_mutex_unlock(&server->lock);
     run_and_close_loop(&server->loop);
     listener_tls_free(server->tls);
     http_server_unref(server);

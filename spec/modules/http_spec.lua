@@ -7,6 +7,7 @@ local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"
 local stream <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
+local uv <const> = require "luv"
 
 local curl <const>, read_all <const>, statuses <const> = raw.curl, raw.read_all, raw.statuses
 
@@ -289,6 +290,16 @@ describe("the HTTP server", function()
       assert.equal("", read_all(idle))
     end)
 
+    it("responds with 503, not 404, to a request whose head is completed later", function()
+      local connection <close> = assert(stream.connect(serve().address))
+      -- The first response shows that the server has read the start of the second request.
+      connection:write "POST /echo HTTP/1.1\r\nHost: x\r\n\r\nPOST /echo HTTP/1.1\r\n"
+      assert.same({ 200 }, statuses(connection:read()))
+      server:close()
+      connection:write "Host: x\r\n\r\n"
+      assert.same({ 503 }, statuses(read_all(connection)))
+    end)
+
     it("leaves no libuv handle open", function()
       local before = loop.open_handles()
       serve()
@@ -299,6 +310,15 @@ describe("the HTTP server", function()
   end)
 
   describe("when it starts to listen", function()
+    it("does not respond with 404 while its caller is still adding routes", function()
+      server = assert(http.serve { listen = "127.0.0.1:0" })
+      local client <const> = helper.spawn { "curl", "-sS", "--max-time", "20", server.address .. "/late" }
+      uv.sleep(500) -- This blocks the event loop.
+      server:route("GET", "/late", function() return { body = "late" } end)
+      client:wait_end()
+      assert.equal("late", client.out)
+    end)
+
     it("shares its address with another server in the process only if their options are equal", function()
       serve()
       local other <close> = assert(http.serve { listen = server.address })

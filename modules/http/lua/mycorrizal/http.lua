@@ -230,6 +230,7 @@ local function handle_next_event(self)
 end
 
 local function event_loop(self)
+  self.native:accept()
   while true do
     self.poll:wait()
     while handle_next_event(self) do end
@@ -254,7 +255,8 @@ local function resolve_options(given)
   }
 end
 
---- Starts an HTTP server and returns immediately. The server has no routes until you add them.
+--- Starts an HTTP server and returns immediately. The server has no routes until you add them. It accepts connections
+--- once the calling task waits, so add the routes first.
 ---@param given myco.http.options The server's options.
 ---@return myco.http.server?
 ---@return string? message

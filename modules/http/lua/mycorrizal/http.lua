@@ -255,8 +255,8 @@ local function resolve_options(given)
   }
 end
 
---- Starts an HTTP server and returns immediately. The server has no routes until you add them. It accepts connections
---- once the calling task waits, so add the routes first.
+--- Starts an HTTP server and returns immediately. The server has no routes until you add them. Unless it shares its
+--- address, it accepts no connection before the calling task is suspended, so add the routes first.
 ---@param given myco.http.options The server's options.
 ---@return myco.http.server?
 ---@return string? message

@@ -35,7 +35,7 @@ struct myco__queue_group {
     bool has_local_capacity; /* A local member can take a message immediately. */
     bool is_in_remote_groups;
     bool goes_remote; /* The current message goes to a less busy member on another node. */
-    bool must_wait;   /* Some remote member cannot take more messages now. */
+    struct myco__interest *full_member;      /* A remote member that has no capacity now. */
     struct myco__interest *stalled_member;   /* A remote member that stopped acknowledging. */
     size_t candidate_count, first_candidate; /* The list of remote members. */
     size_t name_size;
@@ -219,7 +219,7 @@ struct myco_bus {
     MYCO__ARRAY(struct myco__queue_group *) remote_groups; /* Groups with remote members. */
     MYCO__ARRAY(struct myco__interest *) plain_interests;  /* Peers' matching non-group patterns. */
     MYCO__ARRAY(struct myco__interest *) lost_interests;   /* Peers whose send queue was full. */
-    bool has_full_receiver;                                /* Some receiver has no capacity now. */
+    const struct myco__interest *full_receiver;            /* One that has no capacity now. */
     bool has_skipped_receiver; /* The last message skipped a receiver. */
     size_t message_size; /* The size of the message being routed, as flow control counts it. */
     MYCO__ARRAY(struct myco__queue_group_candidate) candidates;
@@ -228,6 +228,9 @@ struct myco_bus {
     MYCO__ARRAY(struct myco__peer *) multicast_peers; /* Targets that get identical bytes. */
     MYCO__ARRAY(uint64_t) multicast_ids;
     MYCO__ARRAY(int) multicast_results;
+
+    size_t full_pattern_size; /* See myco_bus_full_pattern(). */
+    char full_pattern[MYCO_LONG_SUBJECT_SIZE_MAX];
 };
 
 static inline void myco__add_target_peer(struct myco_bus *bus, struct myco__peer *peer)
@@ -294,8 +297,9 @@ void myco__peers_free(struct myco_bus *bus);
  * wanted_stamp is bus->match_stamp count. The caller first increments bus->match_stamp. */
 void myco__choose_local_subscribers(
     struct myco_bus *bus, struct myco_slice subject, bool plain, bool all_groups);
-/* Returns true if the chosen subscriptions have capacity for the message. */
-bool myco__can_deliver(const struct myco_bus *bus, const struct myco_msg *msg);
+/* Returns the interest of a chosen subscription that has no capacity for the message, or NULL. */
+const struct myco__interest *myco__find_full_subscriber(
+    const struct myco_bus *bus, const struct myco_msg *msg);
 /* Removes from bus->chosen the members of queue groups that get the message on another node. */
 void myco__drop_remotely_served_choices(struct myco_bus *bus);
 int myco__deliver_deferred(struct myco_bus *bus, const struct myco_msg *msg); /* 0 or ENOMEM. */

@@ -13,6 +13,9 @@
  * if necessary. Subscribers that still lose the message are notified of the gap. */
 #include "pubsub/bus_internal.h"
 
+#include <string.h>
+
+#include "base/assert.h"
 #include "base/err.h"
 #include "wire/message.h"
 
@@ -28,7 +31,7 @@ static void on_remote_match(void *value, void *data)
     }
     MYCO__ARRAY_ADD(&bus->plain_interests, interest);
     enum myco__credit_status credit_status = myco__credit_check(bus, interest, bus->message_size);
-    bus->has_full_receiver |= credit_status == MYCO__CREDIT_WAIT;
+    if (credit_status == MYCO__CREDIT_WAIT) bus->full_receiver = interest;
     if (credit_status != MYCO__CREDIT_OK) return;
     myco__credit_report_missed(bus, interest);
     interest->peer->has_plain_match = true;
@@ -180,23 +183,24 @@ static void clear_publish_target_peers(struct myco_bus *bus)
     }
 }
 
-/* Chooses the remote receivers. Returns false if the publisher must wait because one is full. */
-static bool choose_remote(struct myco_bus *bus, const struct myco_msg *msg, bool *too_many_groups)
+/* Chooses the remote receivers. Sets bus->full_receiver if the publisher must wait for one. */
+static void choose_remote(struct myco_bus *bus, const struct myco_msg *msg, bool *too_many_groups)
 {
     bus->remote_groups.count = bus->candidates.count = bus->plain_interests.count = 0;
     bus->assigned.count = bus->targets.count = bus->lost_interests.count = 0;
-    bus->has_full_receiver = bus->has_skipped_receiver = false;
+    bus->full_receiver = NULL;
+    bus->has_skipped_receiver = false;
     bus->message_size = msg->subject.size + msg->headers.size + msg->data.size + MESSAGE_OVERHEAD;
-    if (myco_trie_match(bus->remote_trie, msg->subject, on_remote_match, bus) == 0) return true;
+    if (myco_trie_match(bus->remote_trie, msg->subject, on_remote_match, bus) == 0) return;
     for (size_t i = 0; i < bus->remote_groups.count; i++) {
         struct myco__queue_group *group = bus->remote_groups.items[i];
         if (myco__queue_group_assign(bus, group)) continue;
-        bus->has_full_receiver |= group->must_wait;
         *too_many_groups |= group->candidate_count > 0;
-        if (!group->must_wait && group->stalled_member)
+        if (group->full_member)
+            bus->full_receiver = group->full_member;
+        else if (group->stalled_member)
             MYCO__ARRAY_ADD(&bus->lost_interests, group->stalled_member);
     }
-    return !bus->has_full_receiver;
 }
 
 static int check_message(const struct myco_msg *msg, bool wildcards, struct myco_err *err)
@@ -210,8 +214,16 @@ static int check_message(const struct myco_msg *msg, bool wildcards, struct myco
     return rc;
 }
 
-static int fail_full(struct myco_bus *bus, struct myco_err *err)
+struct myco_slice myco_bus_full_pattern(const struct myco_bus *bus)
 {
+    return myco_bytes(bus->full_pattern, bus->full_pattern_size);
+}
+
+static int fail_full(struct myco_bus *bus, const struct myco__interest *full, struct myco_err *err)
+{
+    MYCO_ASSERT(full->pattern_size <= sizeof bus->full_pattern);
+    memcpy(bus->full_pattern, full->pattern, full->pattern_size);
+    bus->full_pattern_size = full->pattern_size;
     MYCO_METRIC_ADD(bus->env->metrics, PUBLISH_HELD, 1);
     return myco_err(err, MYCO_EFULL,
         "a subscriber's buffer is full, so the message was not delivered to anyone; retry later");
@@ -239,10 +251,12 @@ int myco_bus_publish_with(struct myco_bus *bus, const struct myco_msg *original,
     bus->is_forced = flags & MYCO_BUS_FORCED;
     bool too_many_groups = false;
     myco__choose_local_subscribers(bus, msg.subject, true, true);
-    if (!choose_remote(bus, &msg, &too_many_groups) ||
-        (!myco__can_deliver(bus, &msg) && !bus->is_forced)) {
+    choose_remote(bus, &msg, &too_many_groups);
+    if (!bus->full_receiver && !bus->is_forced)
+        bus->full_receiver = myco__find_full_subscriber(bus, &msg);
+    if (bus->full_receiver) {
         clear_publish_target_peers(bus);
-        return fail_full(bus, err);
+        return fail_full(bus, bus->full_receiver, err);
     }
     if (too_many_groups) {
         clear_publish_target_peers(bus);
@@ -256,7 +270,8 @@ int myco_bus_publish_with(struct myco_bus *bus, const struct myco_msg *original,
     myco__drop_remotely_served_choices(bus);
     myco__dedup_drop_duplicates(bus, msg.id);
     size_t local_count = bus->chosen.count;
-    if (bus->lost_interests.count > 0 && node_count + local_count == 0) return fail_full(bus, err);
+    if (bus->lost_interests.count > 0 && node_count + local_count == 0)
+        return fail_full(bus, bus->lost_interests.items[0], err);
     count_missed_by_peers(bus, msg.subject);
     if (bus->is_forced) myco__skip_overfull_choices(bus);
     if (flags & MYCO_BUS_NOW && myco_list_empty(&bus->queue))

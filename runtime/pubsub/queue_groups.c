@@ -44,9 +44,8 @@ static void reset_group_match_state(const struct myco_bus *bus, struct myco__que
     group->stamp = bus->match_stamp;
     group->idlest_count = group->seen_count = group->first_candidate = group->candidate_count = 0;
     group->min_load = SIZE_MAX;
-    group->has_local_capacity = group->is_in_remote_groups = group->goes_remote = group->must_wait =
-        false;
-    group->stalled_member = NULL;
+    group->has_local_capacity = group->is_in_remote_groups = group->goes_remote = false;
+    group->full_member = group->stalled_member = NULL;
 }
 
 void myco__queue_group_add_local(struct myco_bus *bus, const struct myco_bus_sub *sub)
@@ -100,7 +99,7 @@ void myco__queue_group_add_remote(struct myco_bus *bus, struct myco__interest *i
     group->is_in_remote_groups = true;
     switch (myco__credit_check(bus, interest, bus->message_size)) {
     case MYCO__CREDIT_OK: break;
-    case MYCO__CREDIT_WAIT: group->must_wait = true; return;
+    case MYCO__CREDIT_WAIT: group->full_member = interest; return;
     case MYCO__CREDIT_STALLED: group->stalled_member = interest; return;
     }
     struct myco__queue_group_candidate candidate = {interest, group->first_candidate};

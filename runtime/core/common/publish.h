@@ -39,7 +39,8 @@ struct myco_pending_publish {
     struct myco_msg msg; /* Its bytes must stay valid until on_done(). */
     /* Called once. Only a successful publish can complete inline, before the call returns. */
     void (*on_done)(struct myco_pending_publish *pending, int status, const char *message);
-    struct myco_list link; /* private */
+    struct myco_list link, subject_link; /* private */
+    uint64_t number;
     struct myco_core *core;
     bool is_forwarded; /* It can no longer fail. See blocked_publishes.c. */
     uint64_t deadline_ms;

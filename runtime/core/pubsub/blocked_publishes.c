@@ -1,12 +1,14 @@
 /* Publishing with backpressure. If a subscriber blocks or a connection is congested, a message
- * waits in its subject's queue until the bus reports free capacity or its deadline passes. Later
- * messages on that subject join the queue, which preserves their order. Other subjects do not
+ * waits until the bus reports free capacity or its deadline passes. Later messages for the same
+ * subscriber wait behind it, which preserves their order (publish_queues.c). Other subjects do not
  * wait.
  *
  * A message is *forwarded* if a stream has stored it, or a committed write has produced it. It waits
  * like any other, but its publish can no longer fail. At its deadline, it is therefore forced on
  * the subscribers (MYCO_BUS_FORCED). That happens earlier if the copies of forwarded messages use
  * too much memory, or the node is about to close. Any other error is reported to the subscribers as a gap. */
+#include <limits.h>
+
 #include "base/fixed_sizeof.h"
 #include "core/common/closing.h"
 #include "core/common/held_calls.h"
@@ -14,11 +16,12 @@
 #include "core/pubsub/pubsub_internal.h"
 #include "core/stream/stream.h"
 #include "pubsub/bus.h"
+#include "stream/subjects.h"
 
 #define TIMEOUT_CHECK_MS   50
 #define FAILED_RETRIES_MAX 64 /* Per run of the timer. */
 #define COPIED_BYTES_MAX   (16 * 1024 * 1024)
-/* Forcing frees more than necessary, because it visits every queue. */
+/* Forcing frees more than necessary, because it can visit every waiting message. */
 #define COPIED_BYTES_AFTER_FORCING (12 * 1024 * 1024)
 #define BACKLOG_BYTES_MIN          (1024 * 1024)
 
@@ -29,7 +32,6 @@ static unsigned flags_of(const struct myco_pending_publish *pending)
 
 static void finish_publish(struct myco_pending_publish *pending, int status, const char *message)
 {
-    myco_list_remove(&pending->link);
     if (status && pending->is_forwarded) {
         core_publish_report_loss(pending->core, &pending->msg, status);
         status = 0;
@@ -38,11 +40,10 @@ static void finish_publish(struct myco_pending_publish *pending, int status, con
     pending->on_done(pending, status, message);
 }
 
-static void free_queue_if_empty(struct myco_core *core, uint64_t key, struct myco_list *queue)
+static void end_wait(struct myco_pending_publish *pending, int status, const char *message)
 {
-    if (!myco_list_empty(queue)) return;
-    myco_map_del(&core->publish_queues, key);
-    myco_free(queue);
+    core_publish_queue_remove(pending->core, pending);
+    finish_publish(pending, status, message);
 }
 
 int core_publish_check_streams_known(
@@ -65,7 +66,7 @@ static bool try_publish(struct myco_core *core, unsigned flags, const struct myc
     *status = core_check_subjects(core, msg, err);
     if (*status) return true;
     if (!(flags & MYCO_BUS_RELAYED) && core_stream_id_for_subject(core, msg->subject)) return false;
-    if (core_subject_queue(core, msg)) return false;
+    if (core_publish_must_queue(core, msg)) return false;
     *status = core_publish_message(core, flags, msg, receivers, err);
     return *status != MYCO_EFULL;
 }
@@ -90,14 +91,8 @@ static bool has_too_many_copies(const struct myco_core *core)
 static void add_to_queue(struct myco_core *core, struct myco_pending_publish *pending)
 {
     struct myco_timer *timer = &core->messages->blocked_publish_timer;
-    struct myco_list *queue = core_subject_queue(core, &pending->msg);
-    if (!queue) {
-        queue = myco_alloc(sizeof *queue);
-        myco_list_init(queue);
-        myco_map_put(&core->publish_queues, core_subject_hash(pending->msg.subject), queue);
-    }
     pending->deadline_ms = myco_now_ms(core->env) + core->timeout_ms;
-    myco_list_append(queue, &pending->link);
+    core_publish_queue_add(core, pending);
     if (has_too_many_copies(core))
         myco_timer_start(timer, 0, 0);
     else if (!myco_timer_active(timer))
@@ -137,7 +132,6 @@ static void resume_publish(
 
 void myco_core_publish_enqueue(struct myco_core *core, struct myco_pending_publish *pending)
 {
-    myco_list_init(&pending->link);
     pending->core = core;
     if (!pending->is_relayed && core_publish_check_streams_known(core, &pending->msg, NULL))
         core_hold_call(core, CORE_NEEDS_STREAMS, 0, pending, resume_publish, pending);
@@ -173,7 +167,7 @@ struct copied_message {
 
 static size_t copy_size(const struct myco_msg *msg)
 {
-    return MYCO_FIXED_SIZEOF(struct copied_message, 176) + myco_msg_size(msg);
+    return MYCO_FIXED_SIZEOF(struct copied_message, 200) + myco_msg_size(msg);
 }
 
 static void free_copy(struct myco_pending_publish *pending, int status, const char *message)
@@ -220,43 +214,18 @@ bool core_publish_has_backlog(const struct myco_core *core, struct myco_slice su
            core_subject_queue(core, &(struct myco_msg){.subject = subject});
 }
 
-static void retry_blocked_publishes(struct myco_core *core, struct myco_list *queue)
+static bool retry_publish(struct myco_pending_publish *pending)
 {
-    while (!myco_list_empty(queue)) {
-        struct myco_pending_publish *next =
-            MYCO_CONTAINER(queue->next, struct myco_pending_publish, link);
-        struct myco_err err = {0};
-        int rc = core_publish_message(core, flags_of(next), &next->msg, NULL, &err);
-        if (rc == MYCO_EFULL) return;
-        finish_publish(next, rc, err.message);
-    }
+    struct myco_err err = {0};
+    int rc = core_publish_message(pending->core, flags_of(pending), &pending->msg, NULL, &err);
+    if (rc == MYCO_EFULL) return false;
+    end_wait(pending, rc, err.message);
+    return true;
 }
 
-void core_publish_on_capacity_available(void *data)
+void core_publish_on_capacity_available(void *core)
 {
-    struct myco_core *core = data;
-    MYCO_MAP_EACH_PAIR (struct myco_list, queue, key, &core->publish_queues) {
-        retry_blocked_publishes(core, queue);
-        free_queue_if_empty(core, key, queue);
-    }
-}
-
-/* No event reports that a send queue, or the queue of local deliveries, has drained. The timer
- * therefore retries the queues in turn. */
-static void retry_next_queues(struct myco_core *core)
-{
-    uint32_t *cursor = &core->messages->retry_cursor;
-    for (unsigned failures = 0; failures < FAILED_RETRIES_MAX;) {
-        uint64_t key;
-        struct myco_list *queue = myco_map_next(&core->publish_queues, cursor, &key);
-        if (!queue) {
-            *cursor = 0;
-            return;
-        }
-        retry_blocked_publishes(core, queue);
-        failures += !myco_list_empty(queue);
-        free_queue_if_empty(core, key, queue);
-    }
+    core_publish_queues_retry(core, retry_publish, UINT_MAX);
 }
 
 static int force_publish(struct myco_core *core, const struct myco_pending_publish *pending)
@@ -265,37 +234,33 @@ static int force_publish(struct myco_core *core, const struct myco_pending_publi
         core, flags_of(pending) | MYCO_BUS_FORCED, &pending->msg, NULL, NULL);
 }
 
-/* Fails or forces the messages whose deadline is at or before `until_ms`. They are at the head of
- * each queue, because all messages have the same timeout. */
+/* Fails or forces the messages whose deadline is at or before `until_ms`. They are the oldest,
+ * because all messages have the same timeout. */
 static void end_waits(struct myco_core *core, uint64_t until_ms, int status, const char *message)
 {
     size_t copied_bytes_max = has_too_many_copies(core) ? COPIED_BYTES_AFTER_FORCING : SIZE_MAX;
     bool is_closing = core->leave_stage >= LEAVE_DRAIN_REQUESTS;
-    MYCO_MAP_EACH_PAIR (struct myco_list, queue, key, &core->publish_queues) {
-        /* With many queues, the timer may not have retried this one since its messages arrived. */
-        if (status == MYCO_ETIMEDOUT && !myco_list_empty(queue) &&
-            MYCO_CONTAINER(queue->next, struct myco_pending_publish, link)->deadline_ms <= until_ms)
-            retry_blocked_publishes(core, queue);
-        for (struct myco_list *last_kept = queue; last_kept->next != queue;) {
-            struct myco_pending_publish *next =
-                MYCO_CONTAINER(last_kept->next, struct myco_pending_publish, link);
-            bool is_due = next->deadline_ms <= until_ms;
-            if (!is_due && !is_closing && core->messages->copied_bytes <= copied_bytes_max) break;
-            if (next->is_forwarded)
-                finish_publish(next, force_publish(core, next), "");
-            else if (is_due)
-                finish_publish(next, status, message);
-            else
-                last_kept = &next->link;
-        }
-        free_queue_if_empty(core, key, queue);
+    struct myco_list *waiting = &core->messages->waiting;
+    for (struct myco_list *last_kept = waiting; last_kept->next != waiting;) {
+        struct myco_pending_publish *next =
+            MYCO_CONTAINER(last_kept->next, struct myco_pending_publish, link);
+        bool is_due = next->deadline_ms <= until_ms;
+        if (!is_due && !is_closing && core->messages->copied_bytes <= copied_bytes_max) break;
+        if (next->is_forwarded)
+            end_wait(next, force_publish(core, next), "");
+        else if (!is_due)
+            last_kept = &next->link;
+        /* With many blockers, the timer may not have retried the message since it arrived. */
+        else if (status != MYCO_ETIMEDOUT || !retry_publish(next))
+            end_wait(next, status, message);
     }
 }
 
 static void expire_publishes(void *data)
 {
     struct myco_core *core = data;
-    retry_next_queues(core);
+    /* No event reports that a send queue, or the queue of local deliveries, has drained. */
+    core_publish_queues_retry(core, retry_publish, FAILED_RETRIES_MAX);
     end_waits(core, myco_now_ms(core->env), MYCO_ETIMEDOUT,
         "timed out waiting for space in a subscriber's buffer");
     if (core->publish_queues.count)
@@ -309,21 +274,22 @@ void core_publish_force_forwarded(struct myco_core *core)
 
 void core_publish_take_queues(struct myco_core *core, struct myco_core *old)
 {
-    MYCO_MAP_EACH (struct myco_list, queue, &old->publish_queues) {
-        while (!myco_list_empty(queue)) {
-            struct myco_pending_publish *pending =
-                MYCO_CONTAINER(myco_list_pop(queue), struct myco_pending_publish, link);
-            size_t size = pending->on_done == free_copy ? copy_size(&pending->msg) : 0;
-            old->messages->copied_bytes -= size;
-            core->messages->copied_bytes += size;
-            pending->core = core;
-            add_to_queue(core, pending);
-        }
+    while (!myco_list_empty(&old->messages->waiting)) {
+        struct myco_pending_publish *pending =
+            MYCO_CONTAINER(old->messages->waiting.next, struct myco_pending_publish, link);
+        size_t size = pending->on_done == free_copy ? copy_size(&pending->msg) : 0;
+        core_publish_queue_remove(old, pending);
+        old->messages->copied_bytes -= size;
+        core->messages->copied_bytes += size;
+        pending->core = core;
+        add_to_queue(core, pending);
     }
 }
 
 void core_publish_backpressure_open(struct myco_core *core)
 {
+    myco_list_init(&core->messages->waiting);
+    myco_list_init(&core->messages->blockers);
     myco_timer_init(&core->messages->blocked_publish_timer, core->env, expire_publishes, core);
 }
 
@@ -333,4 +299,6 @@ void core_publish_backpressure_close(struct myco_core *core)
     myco_timer_stop(&core->messages->blocked_publish_timer);
     end_waits(core, UINT64_MAX, closed.status, closed.message);
     myco_map_free(&core->publish_queues);
+    myco_trie_free(core->messages->blocker_patterns);
+    core->messages->blocker_patterns = NULL;
 }

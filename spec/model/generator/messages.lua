@@ -33,11 +33,13 @@ end
 
 -- The messages exceed the window of a blocking subscriber in each binding, and the 1 MiB that may wait for it.
 local function flood(g, subject)
+  local subjects <const> = g:maybe(50) and { "c.x", "c.y" } or { subject }
+  local pattern <const> = #subjects > 1 and "c.>" or subject
   g.inside = nil
-  g:open("subscribe", { subject = subject, slow = "block", waiting = 50000, window = 1, pause = 300 })
+  g:open("subscribe", { subject = pattern, slow = "block", waiting = 50000, window = 1, pause = 300 })
   g:add("flush", {})
   for _ = 1, 80 do
-    g:add("publish", { subject = subject, value = g:value("m", nil, 20000), nowait = true })
+    g:add("publish", { subject = g:pick(subjects), value = g:value("m", nil, 20000), nowait = true })
   end
 end
 

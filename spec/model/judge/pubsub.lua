@@ -14,6 +14,21 @@ local function known_from(model, subscription, call, is_local)
   return math.min(model:settled(both_exist), flush and flush.finish or NEVER)
 end
 
+--- Returns whether a blocking subscriber can have delayed the first message, but not the second.
+local function may_overtake(model, first, second)
+  return first.call.finish > second.call.start
+    and model:find(
+      "subscribe",
+      function(call)
+        return call.args.slow == "block"
+          and call.start < first.call.finish
+          and model:settled(model:closing(call)) > first.call.start
+          and model.matches(call.args.subject, first.subject)
+          and not model.matches(call.args.subject, second.subject)
+      end
+    )
+end
+
 local function check_order(model, subscription, origin, previous)
   for _, later in ipairs(origin.via == "publish" and previous or {}) do
     local first <const>, second <const> = origin.call, later.call
@@ -25,6 +40,7 @@ local function check_order(model, subscription, origin, previous)
       and first.node == second.node
       and first.run == second.run
       and (first.finish < second.start or is_one_path and model.precedes(first, second))
+      and not may_overtake(model, origin, later)
     then
       return model.report("publish-order", subscription, "%s arrived after the later %s", origin.value, later.value)
     end

@@ -12,7 +12,7 @@ describe("an atomic Redis write that is too large for one replication log record
     local config <const> = 'return { modules = { { "redis", listen = "127.0.0.1:0", databases = "db" } } }'
     os.remove(folder .. "/api-1.log")
     node = helper.start_program(helper.build .. "/bin/mycorrizal", folder, "--script-time", "60s",
-      "--lease", "10s", "--config", helper.write(folder .. "/config.lua", config))
+      "--lease", "10s", "--timeout", "100s", "--config", helper.write(folder .. "/config.lua", config))
     local address <const> = helper.wait_until("the module to listen", 20, function()
       local file <close> = assert(io.open(folder .. "/api-1.log"))
       return file:read("a"):match "listening on rediss?://(%S+)"

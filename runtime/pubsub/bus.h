@@ -130,7 +130,7 @@ enum {
 /* Like myco_bus_publish_message(), with the flags above. */
 int myco_bus_publish_with(struct myco_bus *bus, const struct myco_msg *msg, unsigned flags,
     size_t *receivers, struct myco_err *err);
-/* Returns the pattern of a subscription that caused the last EFULL, or an empty slice. */
+/* Returns the widest pattern of the subscriptions that caused the last EFULL, or an empty slice. */
 struct myco_slice myco_bus_full_pattern(const struct myco_bus *bus);
 /* Reports a gap of one message to all subscribers of the subject, on every node. */
 void myco_bus_report_loss(struct myco_bus *bus, struct myco_slice subject);

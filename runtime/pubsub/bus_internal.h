@@ -297,9 +297,8 @@ void myco__peers_free(struct myco_bus *bus);
  * wanted_stamp is bus->match_stamp count. The caller first increments bus->match_stamp. */
 void myco__choose_local_subscribers(
     struct myco_bus *bus, struct myco_slice subject, bool plain, bool all_groups);
-/* Returns the interest of a chosen subscription that has no capacity for the message, or NULL. */
-const struct myco__interest *myco__find_full_subscriber(
-    const struct myco_bus *bus, const struct myco_msg *msg);
+/* Calls myco__add_full_receiver() for each chosen subscription that cannot take the message. */
+void myco__find_full_subscribers(struct myco_bus *bus, const struct myco_msg *msg);
 /* Removes from bus->chosen the members of queue groups that get the message on another node. */
 void myco__drop_remotely_served_choices(struct myco_bus *bus);
 int myco__deliver_deferred(struct myco_bus *bus, const struct myco_msg *msg); /* 0 or ENOMEM. */
@@ -454,6 +453,8 @@ bool myco__interest_item_read(struct myco_reader *reader, struct myco__interest_
 
 /* ── publish.c ── */
 
+/* Records a receiver that has no capacity. Of nested patterns, bus->full_receiver keeps the widest. */
+void myco__add_full_receiver(struct myco_bus *bus, const struct myco__interest *interest);
 void myco__publish_receive(
     struct myco_bus *bus, uint64_t from, uint8_t type, struct myco_slice payload);
 void myco__no_responders_receive(struct myco_bus *bus, uint64_t from, struct myco_slice payload);

@@ -108,22 +108,23 @@ static bool group_chose_remote_member(const struct myco_bus_sub *sub)
     return sub->interest->group && sub->interest->group->goes_remote;
 }
 
-const struct myco__interest *myco__find_full_subscriber(
-    const struct myco_bus *bus, const struct myco_msg *msg)
+void myco__find_full_subscribers(struct myco_bus *bus, const struct myco_msg *msg)
 {
-    const struct myco__interest *without_window = NULL;
     size_t subs_without_window = 0;
     for (size_t i = 0; i < bus->chosen.count; i++) {
         const struct myco_bus_sub *sub = bus->chosen.items[i];
         if (group_chose_remote_member(sub)) continue;
-        if (sub->blocked) return sub->interest;
-        if (sub->window) continue;
-        without_window = sub->interest;
-        subs_without_window++;
+        if (sub->blocked) myco__add_full_receiver(bus, sub->interest);
+        subs_without_window += !sub->window;
     }
-    if (!without_window) return NULL;
-    size_t size = delivery_size(msg, subs_without_window);
-    return bus->queue_bytes + size > MYCO__QUEUE_BYTES_MAX ? without_window : NULL;
+    if (!subs_without_window ||
+        bus->queue_bytes + delivery_size(msg, subs_without_window) <= MYCO__QUEUE_BYTES_MAX)
+        return;
+    for (size_t i = 0; i < bus->chosen.count; i++) {
+        const struct myco_bus_sub *sub = bus->chosen.items[i];
+        if (!sub->window && !group_chose_remote_member(sub))
+            myco__add_full_receiver(bus, sub->interest);
+    }
 }
 
 static void enqueue_delivery(struct myco_bus *bus, struct myco__delivery *delivery)

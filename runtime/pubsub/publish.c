@@ -21,6 +21,22 @@
 
 #define MESSAGE_OVERHEAD 32 /* Added to a message's size for flow control. */
 
+static bool ends_with_full_wildcard(struct myco_slice pattern)
+{
+    return ((const char *)pattern.data)[pattern.size - 1] == '>';
+}
+
+void myco__add_full_receiver(struct myco_bus *bus, const struct myco__interest *interest)
+{
+    if (bus->full_receiver) {
+        struct myco_slice known = myco__interest_pattern(bus->full_receiver);
+        struct myco_slice added = myco__interest_pattern(interest);
+        if (!myco_subject_matches(added, known)) return;
+        if (ends_with_full_wildcard(known) && !ends_with_full_wildcard(added)) return;
+    }
+    bus->full_receiver = interest;
+}
+
 static void on_remote_match(void *value, void *data)
 {
     struct myco_bus *bus = data;
@@ -31,7 +47,7 @@ static void on_remote_match(void *value, void *data)
     }
     MYCO__ARRAY_ADD(&bus->plain_interests, interest);
     enum myco__credit_status credit_status = myco__credit_check(bus, interest, bus->message_size);
-    if (credit_status == MYCO__CREDIT_WAIT) bus->full_receiver = interest;
+    if (credit_status == MYCO__CREDIT_WAIT) myco__add_full_receiver(bus, interest);
     if (credit_status != MYCO__CREDIT_OK) return;
     myco__credit_report_missed(bus, interest);
     interest->peer->has_plain_match = true;
@@ -197,7 +213,7 @@ static void choose_remote(struct myco_bus *bus, const struct myco_msg *msg, bool
         if (myco__queue_group_assign(bus, group)) continue;
         *too_many_groups |= group->candidate_count > 0;
         if (group->full_member)
-            bus->full_receiver = group->full_member;
+            myco__add_full_receiver(bus, group->full_member);
         else if (group->stalled_member)
             MYCO__ARRAY_ADD(&bus->lost_interests, group->stalled_member);
     }
@@ -219,8 +235,9 @@ struct myco_slice myco_bus_full_pattern(const struct myco_bus *bus)
     return myco_bytes(bus->full_pattern, bus->full_pattern_size);
 }
 
-static int fail_full(struct myco_bus *bus, const struct myco__interest *full, struct myco_err *err)
+static int fail_full(struct myco_bus *bus, struct myco_err *err)
 {
+    const struct myco__interest *full = bus->full_receiver;
     MYCO_ASSERT(full->pattern_size <= sizeof bus->full_pattern);
     memcpy(bus->full_pattern, full->pattern, full->pattern_size);
     bus->full_pattern_size = full->pattern_size;
@@ -252,11 +269,10 @@ int myco_bus_publish_with(struct myco_bus *bus, const struct myco_msg *original,
     bool too_many_groups = false;
     myco__choose_local_subscribers(bus, msg.subject, true, true);
     choose_remote(bus, &msg, &too_many_groups);
-    if (!bus->full_receiver && !bus->is_forced)
-        bus->full_receiver = myco__find_full_subscriber(bus, &msg);
+    if (!bus->is_forced) myco__find_full_subscribers(bus, &msg);
     if (bus->full_receiver) {
         clear_publish_target_peers(bus);
-        return fail_full(bus, bus->full_receiver, err);
+        return fail_full(bus, err);
     }
     if (too_many_groups) {
         clear_publish_target_peers(bus);
@@ -270,8 +286,11 @@ int myco_bus_publish_with(struct myco_bus *bus, const struct myco_msg *original,
     myco__drop_remotely_served_choices(bus);
     myco__dedup_drop_duplicates(bus, msg.id);
     size_t local_count = bus->chosen.count;
-    if (bus->lost_interests.count > 0 && node_count + local_count == 0)
-        return fail_full(bus, bus->lost_interests.items[0], err);
+    if (bus->lost_interests.count > 0 && node_count + local_count == 0) {
+        for (size_t i = 0; i < bus->lost_interests.count; i++)
+            myco__add_full_receiver(bus, bus->lost_interests.items[i]);
+        return fail_full(bus, err);
+    }
     count_missed_by_peers(bus, msg.subject);
     if (bus->is_forced) myco__skip_overfull_choices(bus);
     if (flags & MYCO_BUS_NOW && myco_list_empty(&bus->queue))

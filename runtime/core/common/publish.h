@@ -24,9 +24,6 @@ struct myco_list *core_subject_queue(const struct myco_core *core, const struct 
  * myco_bus_publish_with(). */
 int core_publish_message(struct myco_core *core, unsigned flags, const struct myco_msg *msg,
     size_t *receivers, struct myco_err *err);
-/* Like myco_bus_publish_message(). Can also fail with EVERSION; see myco_publish_with(). */
-int myco_core_publish(
-    struct myco_core *core, const struct myco_msg *msg, size_t *receivers, struct myco_err *err);
 
 /* Tells the subscribers of a message that it was lost, because publishing it failed with `status`. */
 void core_publish_report_loss(struct myco_core *core, const struct myco_msg *msg, int status);
@@ -40,7 +37,7 @@ struct myco_pending_publish {
     /* Called once. Only a successful publish can complete inline, before the call returns. */
     void (*on_done)(struct myco_pending_publish *pending, int status, const char *message);
     struct myco_list link, subject_link; /* private */
-    uint64_t number;
+    uint64_t number;                     /* Its position among the waiting messages. */
     struct myco_core *core;
     bool is_forwarded; /* It can no longer fail. See blocked_publishes.c. */
     uint64_t deadline_ms;

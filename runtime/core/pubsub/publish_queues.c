@@ -7,8 +7,9 @@
  * Messages are numbered as they arrive, and wait in one queue per subject. Each queue belongs to a
  * *blocker*: the pattern of a subscription that had no capacity. A message waits for all older
  * messages of the blockers that match its subject. A full subscriber therefore receives its
- * subjects in order, and delays no other subject. A retry tries only a blocker's oldest message, so
- * its cost does not depend on the number of subjects. */
+ * subjects in order, and delays no subject outside its pattern. A retry starts with a blocker's
+ * oldest message, and ends if the same subscription is still full. If another one is full, the
+ * message's queue moves to that blocker. */
 #include <string.h>
 
 #include "base/heap.h"
@@ -78,8 +79,8 @@ static struct blocker *find_older_blocker(
     return search.found;
 }
 
-/* Finds or creates the blocker of a subject for which the bus has just returned EFULL. A message
- * that the bus has not seen delays all subjects until its first retry. */
+/* Finds or creates the blocker of a subject for which the bus has just returned EFULL. If the bus
+ * has not seen the message, the blocker is a guess, which the first retry corrects. */
 static struct blocker *blocker_of_full_subscriber(struct myco_core *core, struct myco_slice subject)
 {
     struct core_messaging_state *state = core->messages;

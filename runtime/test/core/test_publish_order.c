@@ -113,6 +113,33 @@ static void test_congested_connection(size_t queue_size)
     check_and_stop(&remote, queue_size ? "a full send queue" : "a lack of credit");
 }
 
+/* Both subscribers are full, so the last message must wait although only one of them receives it. */
+static void test_nested_patterns(unsigned host, size_t queue_size, bool is_narrow_first)
+{
+    struct subscriber wide, narrow;
+    send_queue_size_max = queue_size;
+    start();
+    if (is_narrow_first) subscribe(&narrow, host, "a.*", NULL);
+    subscribe(&wide, host, "a.>", NULL);
+    if (!is_narrow_first) subscribe(&narrow, host, "a.*", NULL);
+    publish_many("a", 200, LARGE_SIZE);
+    publish_many("a.small", 1, 0);
+    check_and_stop(&wide, "a pair of nested subscriptions");
+}
+
+static void test_call_that_cannot_wait(void)
+{
+    struct subscriber remote;
+    start();
+    subscribe(&remote, 1, "a.>", NULL);
+    publish_many("a", 200, LARGE_SIZE);
+    is_int(myco_core_publish(core_of(0), &(struct myco_msg){myco_str("a.last")}, NULL, NULL),
+        MYCO_EFULL, "a call that cannot wait does not overtake waiting messages");
+    is_int(myco_core_publish(core_of(0), &(struct myco_msg){myco_str("b")}, NULL, NULL), 0,
+        "it can publish on other subjects");
+    check_and_stop(&remote, "a lack of credit");
+}
+
 /* Each message waits for both subscribers in turn. */
 static void test_overlapping_patterns(void)
 {
@@ -183,6 +210,12 @@ int main(void)
     test_blocking_subscriber(1, "workers", LARGE_SIZE);
     test_congested_connection(0);
     test_congested_connection(1024 * 1024);
+    for (unsigned is_narrow_first = 0; is_narrow_first < 2; is_narrow_first++) {
+        test_nested_patterns(0, 0, is_narrow_first);
+        test_nested_patterns(1, 0, is_narrow_first);
+        test_nested_patterns(1, 1024 * 1024, is_narrow_first);
+    }
+    test_call_that_cannot_wait();
     test_overlapping_patterns();
     test_other_subjects_do_not_wait();
     test_timeout_keeps_order();

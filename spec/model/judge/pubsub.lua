@@ -21,6 +21,8 @@ local function may_overtake(model, first, second)
       "subscribe",
       function(call)
         return call.args.slow == "block"
+          and call.args.waiting
+          and call.status == "OK"
           and call.start < first.call.finish
           and model:settled(model:closing(call)) > first.call.start
           and model.matches(call.args.subject, first.subject)

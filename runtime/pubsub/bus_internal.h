@@ -35,9 +35,9 @@ struct myco__queue_group {
     bool has_local_capacity; /* A local member can take a message immediately. */
     bool is_in_remote_groups;
     bool goes_remote; /* The current message goes to a less busy member on another node. */
-    struct myco__interest *full_member;      /* A remote member that has no capacity now. */
-    struct myco__interest *stalled_member;   /* A remote member that stopped acknowledging. */
-    size_t candidate_count, first_candidate; /* The list of remote members. */
+    const struct myco__interest *full_member; /* A remote member that has no capacity now. */
+    struct myco__interest *stalled_member;    /* A remote member that stopped acknowledging. */
+    size_t candidate_count, first_candidate;  /* The list of remote members. */
     size_t name_size;
     char name[];
 };
@@ -297,7 +297,7 @@ void myco__peers_free(struct myco_bus *bus);
  * wanted_stamp is bus->match_stamp count. The caller first increments bus->match_stamp. */
 void myco__choose_local_subscribers(
     struct myco_bus *bus, struct myco_slice subject, bool plain, bool all_groups);
-/* Calls myco__add_full_receiver() for each chosen subscription that cannot take the message. */
+/* Updates bus->full_receiver with the chosen subscriptions that cannot take the message. */
 void myco__find_full_subscribers(struct myco_bus *bus, const struct myco_msg *msg);
 /* Removes from bus->chosen the members of queue groups that get the message on another node. */
 void myco__drop_remotely_served_choices(struct myco_bus *bus);
@@ -453,8 +453,8 @@ bool myco__interest_item_read(struct myco_reader *reader, struct myco__interest_
 
 /* ── publish.c ── */
 
-/* Records a receiver that has no capacity. Of nested patterns, bus->full_receiver keeps the widest. */
-void myco__add_full_receiver(struct myco_bus *bus, const struct myco__interest *interest);
+/* Stores `interest` in `*widest` if that is NULL, or if its pattern covers the stored one. */
+void myco__keep_widest(const struct myco__interest **widest, const struct myco__interest *interest);
 void myco__publish_receive(
     struct myco_bus *bus, uint64_t from, uint8_t type, struct myco_slice payload);
 void myco__no_responders_receive(struct myco_bus *bus, uint64_t from, struct myco_slice payload);

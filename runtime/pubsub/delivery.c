@@ -114,7 +114,7 @@ void myco__find_full_subscribers(struct myco_bus *bus, const struct myco_msg *ms
     for (size_t i = 0; i < bus->chosen.count; i++) {
         const struct myco_bus_sub *sub = bus->chosen.items[i];
         if (group_chose_remote_member(sub)) continue;
-        if (sub->blocked) myco__add_full_receiver(bus, sub->interest);
+        if (sub->blocked) myco__keep_widest(&bus->full_receiver, sub->interest);
         subs_without_window += !sub->window;
     }
     if (!subs_without_window ||
@@ -123,7 +123,7 @@ void myco__find_full_subscribers(struct myco_bus *bus, const struct myco_msg *ms
     for (size_t i = 0; i < bus->chosen.count; i++) {
         const struct myco_bus_sub *sub = bus->chosen.items[i];
         if (!sub->window && !group_chose_remote_member(sub))
-            myco__add_full_receiver(bus, sub->interest);
+            myco__keep_widest(&bus->full_receiver, sub->interest);
     }
 }
 

@@ -23,18 +23,19 @@
 
 static bool ends_with_full_wildcard(struct myco_slice pattern)
 {
-    return ((const char *)pattern.data)[pattern.size - 1] == '>';
+    const char *end = (const char *)pattern.data + pattern.size;
+    return end[-1] == '>' && (pattern.size == 1 || end[-2] == '.');
 }
 
-void myco__add_full_receiver(struct myco_bus *bus, const struct myco__interest *interest)
+void myco__keep_widest(const struct myco__interest **widest, const struct myco__interest *interest)
 {
-    if (bus->full_receiver) {
-        struct myco_slice known = myco__interest_pattern(bus->full_receiver);
+    if (*widest) {
+        struct myco_slice known = myco__interest_pattern(*widest);
         struct myco_slice added = myco__interest_pattern(interest);
         if (!myco_subject_matches(added, known)) return;
         if (ends_with_full_wildcard(known) && !ends_with_full_wildcard(added)) return;
     }
-    bus->full_receiver = interest;
+    *widest = interest;
 }
 
 static void on_remote_match(void *value, void *data)
@@ -47,7 +48,7 @@ static void on_remote_match(void *value, void *data)
     }
     MYCO__ARRAY_ADD(&bus->plain_interests, interest);
     enum myco__credit_status credit_status = myco__credit_check(bus, interest, bus->message_size);
-    if (credit_status == MYCO__CREDIT_WAIT) myco__add_full_receiver(bus, interest);
+    if (credit_status == MYCO__CREDIT_WAIT) myco__keep_widest(&bus->full_receiver, interest);
     if (credit_status != MYCO__CREDIT_OK) return;
     myco__credit_report_missed(bus, interest);
     interest->peer->has_plain_match = true;
@@ -213,7 +214,7 @@ static void choose_remote(struct myco_bus *bus, const struct myco_msg *msg, bool
         if (myco__queue_group_assign(bus, group)) continue;
         *too_many_groups |= group->candidate_count > 0;
         if (group->full_member)
-            myco__add_full_receiver(bus, group->full_member);
+            myco__keep_widest(&bus->full_receiver, group->full_member);
         else if (group->stalled_member)
             MYCO__ARRAY_ADD(&bus->lost_interests, group->stalled_member);
     }
@@ -288,7 +289,7 @@ int myco_bus_publish_with(struct myco_bus *bus, const struct myco_msg *original,
     size_t local_count = bus->chosen.count;
     if (bus->lost_interests.count > 0 && node_count + local_count == 0) {
         for (size_t i = 0; i < bus->lost_interests.count; i++)
-            myco__add_full_receiver(bus, bus->lost_interests.items[i]);
+            myco__keep_widest(&bus->full_receiver, bus->lost_interests.items[i]);
         return fail_full(bus, err);
     }
     count_missed_by_peers(bus, msg.subject);

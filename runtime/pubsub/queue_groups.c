@@ -99,7 +99,7 @@ void myco__queue_group_add_remote(struct myco_bus *bus, struct myco__interest *i
     group->is_in_remote_groups = true;
     switch (myco__credit_check(bus, interest, bus->message_size)) {
     case MYCO__CREDIT_OK: break;
-    case MYCO__CREDIT_WAIT: group->full_member = interest; return;
+    case MYCO__CREDIT_WAIT: myco__keep_widest(&group->full_member, interest); return;
     case MYCO__CREDIT_STALLED: group->stalled_member = interest; return;
     }
     struct myco__queue_group_candidate candidate = {interest, group->first_candidate};

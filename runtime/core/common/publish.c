@@ -77,6 +77,16 @@ int core_publish_message(struct myco_core *core, unsigned flags, const struct my
     return rc;
 }
 
+int myco_core_publish(
+    struct myco_core *core, const struct myco_msg *msg, size_t *receivers, struct myco_err *err)
+{
+    if (core_subject_queue(core, msg))
+        return myco_err(err, MYCO_EFULL,
+            "other publishers are already waiting for buffer space on this subject; retry later");
+    int rc = core_check_subjects(core, msg, err);
+    return rc ? rc : core_publish_message(core, 0, msg, receivers, err);
+}
+
 void core_publish_report_loss(struct myco_core *core, const struct myco_msg *msg, int status)
 {
     if (status == MYCO_EFENCED) return; /* Subscribers must not get this message. */

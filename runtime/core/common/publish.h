@@ -24,6 +24,11 @@ struct myco_list *core_subject_queue(const struct myco_core *core, const struct 
  * myco_bus_publish_with(). */
 int core_publish_message(struct myco_core *core, unsigned flags, const struct myco_msg *msg,
     size_t *receivers, struct myco_err *err);
+/* Like myco_bus_publish_message(). Can also fail with EVERSION; see myco_publish_with().
+ * It overtakes messages that wait on other subjects. Otherwise, one busy subscriber of ">" would
+ * make all requests and replies fail. */
+int myco_core_publish(
+    struct myco_core *core, const struct myco_msg *msg, size_t *receivers, struct myco_err *err);
 
 /* Tells the subscribers of a message that it was lost, because publishing it failed with `status`. */
 void core_publish_report_loss(struct myco_core *core, const struct myco_msg *msg, int status);

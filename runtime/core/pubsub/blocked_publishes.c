@@ -71,16 +71,6 @@ static bool try_publish(struct myco_core *core, unsigned flags, const struct myc
     return *status != MYCO_EFULL;
 }
 
-int myco_core_publish(
-    struct myco_core *core, const struct myco_msg *msg, size_t *receivers, struct myco_err *err)
-{
-    if (core_publish_must_queue(core, msg))
-        return myco_err(err, MYCO_EFULL,
-            "earlier messages are waiting for a subscriber of this subject; retry later");
-    int rc = core_check_subjects(core, msg, err);
-    return rc ? rc : core_publish_message(core, 0, msg, receivers, err);
-}
-
 bool myco_core_publish_now(struct myco_core *core, const struct myco_msg *msg, size_t *receivers,
     int *status, struct myco_err *err)
 {

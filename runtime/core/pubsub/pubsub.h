@@ -23,9 +23,6 @@ struct myco_bus *myco_core_bus(struct myco_core *core);
 /* Fails with EUNAVAILABLE while this node cannot tell whether a stream stores the message. */
 int core_publish_check_streams_known(
     struct myco_core *core, const struct myco_msg *msg, struct myco_err *err);
-/* Like myco_bus_publish_message(). Can also fail with EVERSION; see myco_publish_with(). */
-int myco_core_publish(
-    struct myco_core *core, const struct myco_msg *msg, size_t *receivers, struct myco_err *err);
 /* Publishes a message, and waits if necessary. A success without a wait completes inline. */
 void myco_core_publish_or_enqueue(struct myco_core *core, struct myco_pending_publish *pending);
 /* Publishes without waiting. Only for calls that originate on the loop: local subscribers receive

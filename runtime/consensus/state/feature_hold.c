@@ -131,7 +131,8 @@ bool myco_member_is_awaited(const struct myco_state *state, const struct myco_me
 
 /* A node that joins for the first time succeeds the members with its name that have left, or else
  * one that is awaited. If there is none and the node is up to date, it succeeds the next outdated
- * member that departs. Snapshots omit these pairs, so loading one restores only those by name. */
+ * member that departs. Snapshots omit these pairs, so loading one restores only those by name.
+ * That skips a successor that has left, so a node also succeeds its namesakes when it rejoins. */
 
 static bool succeed_namesakes(struct myco_state *state, const struct myco_member_record *successor)
 {
@@ -161,9 +162,10 @@ void myco__hold_on_join(struct myco_state *state, const struct myco_member_recor
     bool has_other_version = previous && strcmp(previous->version, joiner->version) != 0;
     if (is_within(held, joiner->features) || was_older || has_other_version)
         restart_hold(state, held);
+    bool has_succeeded = succeed_namesakes(state, joiner);
     if (previous)
         joiner->is_spare = previous->is_spare && previous->generation == joiner->generation;
-    else if (!succeed_namesakes(state, joiner) && !succeed_awaited_member(state))
+    else if (!has_succeeded && !succeed_awaited_member(state))
         joiner->is_spare = !myco_member_is_outdated(state, joiner);
 }
 

@@ -429,6 +429,34 @@ static void test_replacement_before_stop(void)
     backup_kit_stop();
 }
 
+static void reload_state(unsigned host)
+{
+    struct myco_buf snapshot = {0};
+    struct myco_err err;
+    myco_state_save(core_of(host)->state, &snapshot);
+    if (myco_state_load(core_of(host)->state, myco_buf_as_slice(&snapshot), &err))
+        bail_out("cannot load the snapshot: %s", err.message);
+    myco_buf_free(&snapshot);
+}
+
+static void test_snapshot_while_replacement_is_stopped(void)
+{
+    create_cluster(3, true, MYCO_HOLD_IMMEDIATE_MS);
+    stop(2);
+    myco_sim_disk_wipe(myco_sim_disk(kit.sim, 2));
+    start(2, true);
+    restart(0, false);
+    restart(1, false);
+    run_for(10000);
+    stop(2);
+    reload_state(0);
+    reload_state(1);
+    start(2, false);
+    ok(is_active_after(10000),
+        "a replacement with the same name counts if a snapshot was loaded while it was stopped");
+    backup_kit_stop();
+}
+
 static void test_close_during_activation(void)
 {
     struct reply reply = {0};
@@ -460,6 +488,7 @@ int main(void)
     test_upgrades_from(MYCO_RELEASE_PREVIOUS);
     test_new_cluster();
     test_close_during_activation();
+    test_snapshot_while_replacement_is_stopped();
     test_upgrades_from(MYCO_RELEASE_0_3);
     test_held_command();
     test_backups_of_other_releases();

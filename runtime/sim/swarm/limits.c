@@ -20,16 +20,18 @@
 
 #define MEMORY_LIMIT_BYTES (UINT64_C(8) << 20)
 /* Caches evict at 70 %, and writes fail at 75 %. */
-#define FAKE_USAGE_BYTES     (MEMORY_LIMIT_BYTES / 100 * 69)
-#define LARGE_VALUE_SIZE     32768
-#define SMALL_VALUE_SIZE     4096 /* The value size in a run without a memory limit. */
-#define KEYS_TO_EXCEED_LIMIT 48   /* This many small values exceed the septum's size limit. */
-#define WRITE_INTERVAL_MS    15
-#define CHECK_INTERVAL_MS    50
-#define CLEANUP_POLL_MS      500
-#define TIMEOUT_MS           1000
-#define PENDING_OPS_MAX      4
-#define JOURNAL_SEGMENTS_MAX 7 /* With a margin: above four, the journal requests snapshots. */
+#define FAKE_USAGE_BYTES (MEMORY_LIMIT_BYTES / 100 * 69)
+/* Above the critical level (85 %), with room for the writes before a node's next measurement. */
+#define INITIAL_USAGE_BYTES_MAX (MEMORY_LIMIT_BYTES / 100 * 90)
+#define LARGE_VALUE_SIZE        32768
+#define SMALL_VALUE_SIZE        4096 /* The value size in a run without a memory limit. */
+#define KEYS_TO_EXCEED_LIMIT    48   /* This many small values exceed the septum's size limit. */
+#define WRITE_INTERVAL_MS       15
+#define CHECK_INTERVAL_MS       50
+#define CLEANUP_POLL_MS         500
+#define TIMEOUT_MS              1000
+#define PENDING_OPS_MAX         4
+#define JOURNAL_SEGMENTS_MAX    7 /* With a margin: above four, the journal requests snapshots. */
 
 struct sim_limits_workload {
     struct sim_world *world;
@@ -37,6 +39,7 @@ struct sim_limits_workload {
     uint64_t septum_id, oldest_key, next_key;
     uint64_t writes_ok, writes_failed, peak_memory, offloaded_bytes;
     uint64_t peak_data_bytes[SIM_NODES_MAX];
+    uint64_t fake_usage_bytes;
     unsigned pending_requests;
     bool under_pressure;
 };
@@ -66,7 +69,7 @@ static uint64_t data_bytes(const struct myco_core *core)
 
 static uint64_t used_memory(const struct sim_node *node)
 {
-    return data_bytes(node->core) + (node->world->limits->under_pressure ? FAKE_USAGE_BYTES : 0);
+    return data_bytes(node->core) + node->world->limits->fake_usage_bytes;
 }
 
 static bool measure_simulated_memory(uint64_t limit, struct myco_memory_usage *usage)
@@ -268,11 +271,23 @@ static void on_tick(void *data)
     (limits->septum_id ? write_key : create_septum)(limits, node->core);
 }
 
+/* A node can refuse new data, but cannot drop the durable data that it accepted before the pressure
+ * began. So the fake usage must fit beside that data. */
+static uint64_t choose_fake_usage(const struct sim_world *world)
+{
+    uint64_t bytes = 0;
+    for (unsigned i = 0; i < world->options.nodes; i++)
+        bytes = max_u64(bytes, world->limits->peak_data_bytes[i]);
+    if (bytes >= INITIAL_USAGE_BYTES_MAX) return 0;
+    return min_u64(FAKE_USAGE_BYTES, INITIAL_USAGE_BYTES_MAX - bytes);
+}
+
 void sim_limits_set_pressure(struct sim_world *world, bool enabled)
 {
     if (!sim_has_feature(world, SIM_MEMORY_LIMIT) && !sim_has_feature(world, SIM_SIZE_LIMIT))
         return;
     world->limits->under_pressure = enabled;
+    world->limits->fake_usage_bytes = enabled ? choose_fake_usage(world) : 0;
     if (enabled) myco_sim_schedule(world->sim, 0, on_tick, world->limits);
 }
 

@@ -20,7 +20,6 @@
  * learns of all granted leases. Majorities overlap only if their groups differ by one change. */
 #include "base/hash.h"
 #include "base/mem.h"
-#include "consensus/leader/bootstrap_expected_nodes.h"
 #include "consensus/leader/controller.h"
 
 /* Entries that a standby may lack and still count as up to date. */
@@ -119,13 +118,13 @@ static bool demote_if_leaving(
     return true;
 }
 
-/* A server with a full disk counts only while its reserve lets it keep up with the log. */
+/* An unfit server (e.g. with a full or hung disk) counts only while it keeps up with the log. */
 static bool can_acknowledge(const struct myco_controller *controller, uint64_t id)
 {
     const struct myco_raft_log *log = controller->options.log;
     uint64_t match = 0;
     if (!is_reachable(controller, id)) return false;
-    return !myco_node_meta_of(myco_swim_get(controller->options.swim, id)).disk_full ||
+    return !myco__controller_is_unfit(controller, id) ||
            (myco_raft_log_match_index(log, id, &match) && match >= myco_raft_log_commit_index(log));
 }
 

@@ -331,12 +331,37 @@ static void test_restart_beside_full_disk(void)
     cluster_stop();
 }
 
+/* Without the stopping voter, the quorum would need the one whose disk hangs. */
+static void test_restart_beside_hung_disk(void)
+{
+    struct reply reply = {0};
+    unsigned leader = 0;
+    cluster_start(3, 3, NO_STORE);
+    create_septum("first", "kind=cache");
+    run_for(10000);
+    while (!myco_raft_log_is_leader(core_of(leader)->log)) leader++;
+    unsigned hung = (leader + 1) % 3, sound = (leader + 2) % 3;
+    myco_sim_disk_hang(myco_sim_disk(cluster.sim, hung), 3600000);
+    myco_core_septum_open(core_of(leader), "second", "kind=cache", 10000, on_reply, &reply);
+    run_for(10000);
+    ok(lacks_committed_entries(leader, hung), "a voter with a hung disk falls behind");
+    stop_gracefully(sound);
+    start_node(sound);
+    run_for(10000);
+    reply = (struct reply){0};
+    myco_core_septum_open(core_of(leader), "later", "kind=cache", 10000, on_reply, &reply);
+    is_int(await(&reply), 0, "the cluster has a quorum after a restart beside a hung disk");
+    myco_sim_disk_hang(myco_sim_disk(cluster.sim, hung), 0);
+    cluster_stop();
+}
+
 int main(void)
 {
     test_bounded_state();
     test_last_copy();
     test_vote();
     test_restart_beside_full_disk();
+    test_restart_beside_hung_disk();
     test_old_commands();
     run_with_each_log(test_return_with_directory);
     test_reused_address();

@@ -143,12 +143,9 @@ local FAULTS = {
     end,
     code = "control_loop_stalled", finding = "^the control loop elections has repeated one action for %a+ %d+ times",
     metric = { name = "mycorrizal_control_loops_stalled", on_any_node = true }, -- Only the leader exports it.
-    repair = function(cluster)
-      pulse(cluster, "a", "policy", "rollback", "election")
-      -- The finding lasts for 45 s after the last handover, and a busy machine can cause another one meanwhile.
-      task.sleep "40s"
-    end,
-    verify = serves_all_keys,
+    repair = function(cluster) pulse(cluster, "a", "policy", "rollback", "election") end, verify = serves_all_keys,
+    -- The finding lasts for 45 s after the last handover, and a busy machine can cause another one meanwhile.
+    recover_s = 100,
   },
 }
 

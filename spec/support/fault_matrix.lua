@@ -29,6 +29,7 @@ local AMBIENT <const> = {
 ---@field finding string? a Lua pattern for the finding's text
 ---@field metric spec.fault_metric
 ---@field repair fun(cluster: spec.cluster, finding: pulse.finding) follows the finding's advice
+---@field recover_s? integer how long the finding may outlast the repair (default: 60)
 ---@field verify fun(cluster: spec.cluster)? checks the data after doctor reports nothing again
 ---@field cleanup fun(cluster: spec.cluster)? runs before the cluster is closed, also after a failure
 
@@ -134,8 +135,8 @@ function M.wait_primary(cluster, name, septum)
   end, POLL)
 end
 
-local function wait_healthy(cluster, observer, code, what)
-  helper.wait_until(what, RECOVER_S, function()
+local function wait_healthy(cluster, observer, code, what, seconds)
+  helper.wait_until(what, seconds or RECOVER_S, function()
     local findings, output = M.findings(cluster, observer)
     for _, finding in ipairs(findings or {}) do
       if finding.code == code or not AMBIENT[finding.code] then return false, output end
@@ -181,7 +182,7 @@ function M.run(fault)
   end, POLL)
 
   fault.repair(cluster, finding)
-  wait_healthy(cluster, observer, fault.code, "a healthy cluster after the repair")
+  wait_healthy(cluster, observer, fault.code, "a healthy cluster after the repair", fault.recover_s)
   if fault.verify then fault.verify(cluster) end
 end
 

@@ -18,7 +18,8 @@
 enum myco_placement_fitness {
     MYCO_FIT,
     MYCO_FIT_FOR_CURRENT, /* It can finish receiving replicas in progress, but gets no new ones. */
-    MYCO_UNFIT
+    MYCO_UNFIT,           /* It can receive none, but still stores Raft entries. */
+    MYCO_UNFIT_TO_VOTE    /* It may not store those either, e.g. with a full or hung disk. */
 };
 
 struct myco_controller;
@@ -241,6 +242,7 @@ void myco__controller_on_join(
 void myco__controller_forget_members(struct myco_controller *controller); /* member_forgetting.c */
 /* Returns whether a live member cannot receive replicas, e.g. for a hung disk (unfit_members.c). */
 bool myco__controller_is_unfit(const struct myco_controller *controller, uint64_t id);
+bool myco__controller_is_unfit_to_vote(const struct myco_controller *controller, uint64_t id);
 /* Returns whether any member's ability to receive replicas has changed since the last call. */
 bool myco__controller_fitness_changed(struct myco_controller *controller);
 /* Returns whether to skip node `id`: it cannot receive a replica, and enough other nodes can. */

@@ -14,14 +14,19 @@ static enum myco_placement_fitness fitness_of(const struct myco_controller *cont
 
 bool myco__controller_is_unfit(const struct myco_controller *controller, uint64_t id)
 {
-    return fitness_of(controller, id) == MYCO_UNFIT;
+    return fitness_of(controller, id) >= MYCO_UNFIT;
+}
+
+bool myco__controller_is_unfit_to_vote(const struct myco_controller *controller, uint64_t id)
+{
+    return fitness_of(controller, id) == MYCO_UNFIT_TO_VOTE;
 }
 
 static uint64_t hash_unfit_joiners(const struct myco_controller *controller, uint64_t hash)
 {
     MYCO_STATE_EACH_SHARD (at, controller->options.state)
         for (uint8_t i = 0; i < at.shard->set.joining_count; i++)
-            if (fitness_of(controller, at.shard->set.joining[i].node) == MYCO_UNFIT)
+            if (myco__controller_is_unfit(controller, at.shard->set.joining[i].node))
                 hash = myco_hash_mix(hash, at.septum->id << 32 | at.index);
     return hash;
 }

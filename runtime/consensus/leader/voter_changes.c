@@ -118,13 +118,13 @@ static bool demote_if_leaving(
     return true;
 }
 
-/* An unfit server (e.g. with a full or hung disk) counts only while it keeps up with the log. */
+/* A server with a full or hung disk counts only while it keeps up with the log. */
 static bool can_acknowledge(const struct myco_controller *controller, uint64_t id)
 {
     const struct myco_raft_log *log = controller->options.log;
     uint64_t match = 0;
     if (!is_reachable(controller, id)) return false;
-    return !myco__controller_is_unfit(controller, id) ||
+    return !myco__controller_is_unfit_to_vote(controller, id) ||
            (myco_raft_log_match_index(log, id, &match) && match >= myco_raft_log_commit_index(log));
 }
 

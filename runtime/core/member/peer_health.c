@@ -62,10 +62,11 @@ enum myco_placement_fitness core_member_placement_fitness(uint64_t node, void *d
     struct myco_core *core = data;
     bool is_self = node == core->identity.id;
     if (is_self ? core->latency->disk.is_stalled : core_peer_is_stalled(core, node))
-        return MYCO_UNFIT;
-    if (!is_self && !core_peer_is_up(core, node)) return MYCO_UNFIT;
+        return MYCO_UNFIT_TO_VOTE;
+    if (!is_self && !core_peer_is_up(core, node)) return MYCO_UNFIT_TO_VOTE;
     struct myco_node_meta meta = myco_node_meta_of(myco_swim_get(core->swim, node));
+    if (meta.disk_full) return MYCO_UNFIT_TO_VOTE;
     int pressure = CORE_PRESSURE_TRACK + meta.memory_pressure;
-    if (meta.disk_full || pressure == CORE_PRESSURE_CRITICAL) return MYCO_UNFIT;
+    if (pressure == CORE_PRESSURE_CRITICAL) return MYCO_UNFIT;
     return pressure == CORE_PRESSURE_FULL ? MYCO_FIT_FOR_CURRENT : MYCO_FIT;
 }

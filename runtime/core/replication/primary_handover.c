@@ -76,8 +76,7 @@ static uint64_t choose_successor(struct myco_core *core, const struct myco_shard
     }
     for (uint8_t i = 0; is_surplus && i < record->target_count; i++) {
         uint64_t node = record->target_nodes[i];
-        if (is_candidate(core, set, node) &&
-            core_member_placement_fitness(node, core) != MYCO_UNFIT)
+        if (is_candidate(core, set, node) && core_member_placement_fitness(node, core) < MYCO_UNFIT)
             return node;
     }
     return 0;

@@ -63,7 +63,7 @@ static bool has_unfit_target(const struct core_replica *replica)
     struct myco_full_sync_status syncs[2 * MYCO_REPLICAS_MAX];
     size_t count = myco_shard_list_full_syncs(replica->shard, syncs, 2 * MYCO_REPLICAS_MAX);
     for (size_t i = 0; i < count; i++)
-        if (core_member_placement_fitness(syncs[i].node, replica->core) == MYCO_UNFIT) return true;
+        if (core_member_placement_fitness(syncs[i].node, replica->core) >= MYCO_UNFIT) return true;
     return false;
 }
 

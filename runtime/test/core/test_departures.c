@@ -3,6 +3,7 @@
 #include "consensus/leader/command_submission.h"
 #include "consensus/leader/controller.h"
 #include "control_kit.h"
+#include "platform/memory.h"
 
 #define VISITOR 3 /* The host of the nodes that join and leave. */
 
@@ -355,6 +356,47 @@ static void test_restart_beside_hung_disk(void)
     cluster_stop();
 }
 
+static bool measure_critical_memory(uint64_t configured, struct myco_memory_usage *usage)
+{
+    (void)configured;
+    *usage = (struct myco_memory_usage){.limit = 1000u << 20, .used = 995u << 20};
+    return true;
+}
+
+static void ignore_result(const struct myco_result *result, void *data)
+{
+    (void)result;
+    (void)data;
+}
+
+/* A voter that lacks memory still stores Raft entries, so it counts even if it is always behind. */
+static void test_drain_beside_slow_voter(void)
+{
+    struct reply reply = {0};
+    unsigned leader = 0;
+    cluster_start(3, 3, NO_STORE);
+    run_for(40000);
+    while (!myco_raft_log_is_leader(core_of(leader)->log)) leader++;
+    struct myco_core *core = core_of(leader);
+    unsigned slow = (leader + 1) % 3, drained = (leader + 2) % 3;
+    core_of(slow)->options.measure_memory = measure_critical_memory;
+    myco_sim_disk_options(myco_sim_disk(cluster.sim, slow),
+        &(struct myco_sim_disk_options){.sync_min_ns = 100000000, .sync_max_ns = 100000000});
+    run_for(10000);
+    ok(myco__controller_is_unfit(core->controller, core_of(slow)->identity.id),
+        "a voter with critical memory pressure receives no replicas");
+    for (unsigned i = 0; i < 1000; i++) {
+        struct myco_buf command = {0};
+        myco_command_drain(&command, core->identity.id, false);
+        myco_core_submit(core, MYCO_COMMAND_DRAIN, &command, 0, ignore_result, NULL);
+        if (i == 50) myco_core_drain(core, name_of(drained), false, 5000, on_reply, &reply);
+        run_for(20);
+    }
+    ok(myco_raft_log_role(core->log, core_of(drained)->identity.id) != MYCO_ROLE_VOTER,
+        "another voter is drained under a steady load of Raft commands");
+    cluster_stop();
+}
+
 int main(void)
 {
     test_bounded_state();
@@ -362,6 +404,7 @@ int main(void)
     test_vote();
     test_restart_beside_full_disk();
     test_restart_beside_hung_disk();
+    test_drain_beside_slow_voter();
     test_old_commands();
     run_with_each_log(test_return_with_directory);
     test_reused_address();

@@ -354,12 +354,23 @@ static bool ensure_bulk_filled(struct sim_progress_checker *lasting)
         lasting, "%s has stored only %u keys", septa[SEPTUM_BULK].name, lasting->stored_key_count);
 }
 
+static const struct myco_member_record *drained_member(const struct sim_progress_checker *lasting)
+{
+    return myco_state_member(
+        observer_core(lasting)->state, lasting->world->nodes[lasting->drained_host].identity.id);
+}
+
+static bool observer_knows_of_drain(struct sim_progress_checker *lasting)
+{
+    return lasting->drained_host == MYCO_SIM_NO_HOST || drained_member(lasting)->is_draining ||
+           UNMET(lasting, "a healed node does not learn of the drain");
+}
+
 static bool ensure_drain_state(struct sim_progress_checker *lasting, bool draining)
 {
     if (lasting->drained_host == MYCO_SIM_NO_HOST) return true;
     struct myco_core *core = observer_core(lasting);
-    const struct myco_member_record *member =
-        myco_state_member(core->state, lasting->world->nodes[lasting->drained_host].identity.id);
+    const struct myco_member_record *member = drained_member(lasting);
     if (member->is_draining == draining) return true;
     if (try_reserve_command_slot(lasting))
         myco_core_drain(core, member->name, !draining, TIMEOUT_MS, on_command_done, lasting);
@@ -545,6 +556,8 @@ void sim_run_lasting_faults_phase(struct sim_world *world)
     struct sim_progress_checker *lasting = world->lasting;
     if (!prepare_septa(lasting) || !check_progress_under_faults(lasting)) return;
     sim_faults_heal_all(&lasting->faults);
+    /* Healing changes the observer. If the new one missed the drain, it would seem undone. */
+    if (!await_condition(lasting, observer_knows_of_drain)) return;
     /* Delete the septa, because later phases assume that losing one node loses no shard. */
     if (await_condition(lasting, ensure_not_draining))
         (void)await_condition(lasting, ensure_septa_deleted); /* It reports its own violation. */

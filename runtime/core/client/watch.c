@@ -25,6 +25,7 @@ struct shard_watch {
     bool was_resharded; /* A resharding had replaced the shard before this poll. */
     bool is_drained;    /* All changes of the shard that resharding replaced have been read. */
     bool is_behind;     /* The last page did not have room for all changes. */
+    bool needs_probe;   /* On a scout: a probe overtook its first poll, and is repeated after it. */
     int status;
     struct myco_buf page;
 };
@@ -349,12 +350,16 @@ static void pass_on_first_position(struct core_watch *member, uint32_t index, co
 
 static void probe_shard(struct shard_watch *shard);
 
+/* Members could not sleep at a position from before the scout's first. That poll may be unanswered
+ * until its timeout, so the next probe waits for it. */
 static void on_probed(const struct myco_result *result, void *data)
 {
     struct shard_watch *shard = data;
     struct core_watch *scout = shard->watch;
     shard->probe = NULL;
-    if (is_temporary_failure(result->status) || (!result->status && !shard->has_position)) {
+    shard->needs_probe = !result->status && !shard->has_position;
+    if (shard->needs_probe) return;
+    if (is_temporary_failure(result->status)) {
         probe_shard(shard);
         return;
     }
@@ -366,6 +371,7 @@ static void on_probed(const struct myco_result *result, void *data)
 static void probe_shard(struct shard_watch *shard)
 {
     if (shard->probe) return;
+    shard->needs_probe = false;
     shard->probe = new_poll(shard, (struct core_shard_position){0}, 0, on_probed);
     shard->probe->fields.watch.keys_only = true;
     core_op_start(shard->probe);
@@ -456,6 +462,7 @@ static void deliver_and_poll(struct shard_watch *shard)
     if (!deliver_shard_page(shard, &has_events)) return;
     myco_buf_clear(&shard->page);
     if (watch->ended || shard->op) return;
+    if (shard->needs_probe) probe_shard(shard);
     if (shard->is_drained) {
         if (are_old_shards_fully_read(watch)) follow_resharding(watch, false);
     } else if (!shard->is_behind && can_sleep(watch, shard->index)) {

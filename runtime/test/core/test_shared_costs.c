@@ -294,6 +294,39 @@ static void test_gap_for_idle_watches(void)
     cluster_stop();
 }
 
+static unsigned request_count;
+
+static bool lose_first_request(
+    unsigned host, uint64_t peer, uint8_t type, struct myco_slice payload)
+{
+    (void)host, (void)peer, (void)payload;
+    return type != MYCO_MESSAGE_REQUEST || ++request_count > 1;
+}
+
+/* The watch that makes its group large starts the shared polls, and then asks for its positions. */
+static void test_late_first_shared_poll(void)
+{
+    const unsigned last = MYCO_DEFAULT_LIMIT_WATCH_POLLS_PER_SEPTUM / SHARDS;
+    cluster_start(3, 3, NO_STORE);
+    uint64_t septum = create_septum("rows", "kind=durable shards=64 replicas=1");
+    for (unsigned i = 0; i < last; i++) open_watcher(1, septum, i, myco_str(""));
+    run_for(1000);
+    cluster.accepts = lose_first_request;
+    open_watcher(1, septum, last, myco_str(""));
+    run_for(100);
+    unsigned earlier_count = request_count;
+    run_for(1000);
+    ok(!watchers[last].is_ready, "a new watch waits for a shared poll whose request was lost");
+    is_int(request_count - earlier_count, 0, "the watch sends no requests while it waits");
+    run_for(20000);
+    ok(watchers[last].is_ready, "the watch becomes ready once the shared poll has been repeated");
+    is_int(operation_count(1), SHARDS, "the watch then shares the polls of the others");
+    put_watched_keys(septum, last, last + 1);
+    ok(watchers[last].events == 1 && !watchers[last].gaps, "the watch receives its changes");
+    cluster.accepts = NULL;
+    cluster_stop();
+}
+
 /* The long polls of watches could otherwise use up the node's limit of operations in flight. */
 static void test_polls_leave_room(void)
 {
@@ -407,6 +440,7 @@ int main(void)
     test_restart_at_memory_limit();
     test_many_watches();
     test_gap_for_idle_watches();
+    test_late_first_shared_poll();
     test_polls_leave_room();
     test_client_links(1);
     test_client_links(3);

@@ -3,6 +3,7 @@
  * node or a copy that is damaged elsewhere. So the cluster must lose no message. */
 #include "core/stream/stream.h"
 #include "sim/segment_copies.h"
+#include "sim/segments.h"
 
 #define DAMAGE_INTERVAL_MS 40
 #define RECENT_SEGMENTS    48 /* Damage hits the newest segments, as older ones may be offloaded. */
@@ -103,6 +104,14 @@ static const struct sim_segment *find_unrepaired_segment(const struct sim_world 
 {
     const struct sim_segment_copies *all = world->segment_copies;
     const struct sim_segment *damaged = NULL;
+    /* Only a serving primary knows whether an object is needed. A new one must be told of the
+     * damage again, because pending uploads are not logged. */
+    for (size_t i = 0; i < all->count; i++) {
+        const struct sim_segment *segment = all->segments[i];
+        if (segment->copies[sim_store_place(world)].is_damaged &&
+            !sim_find_partition(world, segment->stream, segment->partition))
+            damaged = segment;
+    }
     for (unsigned i = 0; i < world->options.nodes; i++) {
         if (!world->nodes[i].core) continue;
         MYCO_MAP_EACH (const struct core_replica, replica, &world->nodes[i].core->replicas) {

@@ -8,6 +8,9 @@
  * One end may never see a failure, if it keeps accepting handshakes that do not finish. It uses
  * the detour that the other end has opened, also to relay for others.
  *
+ * In a star, standby hubs bypass most broken links. But a hub has no other hop to its own standby,
+ * or to a cohort without one. It then uses its detour, also for the messages of other nodes.
+ *
  * No node has to know which links work elsewhere, and a healthy cluster sends nothing for this.
  * The lower transport keeps dialling, and a new connection takes over without a loss
  * (path_switch.c).
@@ -144,6 +147,25 @@ struct myco__peer *myco__detour_hop(const struct myco_route *route, const struct
     if (!peer->broken && !peer->session->is_detour) return NULL;
     struct myco__peer *via = myco__route_find_peer(route, peer->session->last_hop_id);
     return myco__can_relay(via) ? via : NULL;
+}
+
+static struct myco__peer *open_detour_hop(const struct myco_route *route, uint64_t to)
+{
+    const struct myco__peer *peer = myco__route_find_peer(route, to);
+    if (!peer || !peer->linked || peer->up || myco__session_state(peer) != MYCO__SESSION_OPEN)
+        return NULL;
+    struct myco__peer *via = myco__route_find_peer(route, peer->session->last_hop_id);
+    return myco__can_relay(via) ? via : NULL;
+}
+
+struct myco__peer *myco__star_detour_hop(
+    const struct myco_route *route, uint64_t to, uint64_t except)
+{
+    const struct myco_route_position *target = route->mesh ? NULL : myco__find_position(route, to);
+    if (!target) return NULL;
+    struct myco__peer *hop = open_detour_hop(route, to);
+    if (!hop) hop = open_detour_hop(route, target->hub);
+    return hop && hop->id != except ? hop : NULL;
 }
 
 void myco_route_set_peer_slow(struct myco_route *route, uint64_t id, bool slow)

@@ -36,7 +36,8 @@ struct myco__peer *myco__flow_next_hop(
         return via;
     struct myco__peer *hop = myco__detour_hop(route, peer);
     if (!hop) hop = myco__next_hop(route, peer->id, 0);
-    return hop ? hop : via;
+    if (!hop) hop = via;
+    return hop ? hop : myco__star_detour_hop(route, peer->id, 0);
 }
 
 static int send_relay(struct myco_route *route, struct myco__peer *hop,

@@ -163,6 +163,10 @@ void myco__detour_pause_dialling(struct myco_route *route, struct myco__peer *pe
 bool myco__detour_select_next_relay(struct myco_route *route, struct myco__peer *peer);
 /* Returns the neighbour that relays around this peer's broken link, or NULL. Only in a mesh. */
 struct myco__peer *myco__detour_hop(const struct myco_route *route, const struct myco__peer *peer);
+/* Returns the neighbour, other than `except`, that relays around the broken link to `to` or to its
+ * hub, or NULL. Only in a star, as the last resort if myco__next_hop() finds nothing. */
+struct myco__peer *myco__star_detour_hop(
+    const struct myco_route *route, uint64_t to, uint64_t except);
 void myco__detour_on_timer(void *route);
 
 /* session.c */

@@ -208,6 +208,8 @@ static void on_established(
     mark_session_open(peer, open->sender_number);
     session->is_detour = route->mesh;
     myco__detour_pause_dialling(route, peer);
+    if (!route->mesh && peer->linked && myco__is_hub_or_standby(route, peer->id))
+        myco__schedule_check_all(route); /* This detour may be the only path to its leaves. */
     if (open->receiver_number == 0) myco__session_send_open(route, peer);
     if (was_presumed_up) {
         myco_list_remove(&session->unacked);

@@ -108,7 +108,8 @@ struct myco__peer *myco__forwarding_hop(const struct myco_route *route, uint64_t
     struct myco__peer *hop = peer ? myco__detour_hop(route, peer) : NULL;
     if (hop && hop->id != prev && myco__session_state(peer) == MYCO__SESSION_OPEN) return hop;
     hop = myco__next_hop(route, to, prev);
-    if (!hop || hop->id != to || !(route->mesh || hop->invited)) return hop;
+    if (!hop) return myco__star_detour_hop(route, to, prev);
+    if (hop->id != to || !(route->mesh || hop->invited)) return hop;
     if (!target || prev == target->hub || prev == target->standby || star_wants_link(route, to))
         return hop;
     struct myco__peer *hub = usable_relay(route, target->hub, to, prev);

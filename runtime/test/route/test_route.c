@@ -549,6 +549,30 @@ static void test_chain(void)
     world_close(&world);
 }
 
+/* With gossip, the link breaks while no session has been opened yet. */
+static void test_broken_link_in_stars(unsigned a, unsigned b, bool has_standbys, bool with_gossip)
+{
+    struct world world;
+    world_open(&world, 37);
+    world.gossip = with_gossip;
+    for (unsigned i = 0; i < HOSTS; i++) {
+        world.hosts[i].generation = 1;
+        if (!has_standbys) world.places[i].standby = 0;
+    }
+    world_start(&world);
+    for (int i = 0; i < 30; i++) {
+        gossip(&world);
+        myco_sim_run_for(world.sim, 100);
+    }
+    myco_sim_cut_both_ways(world.sim, a, b);
+    if (!with_gossip) talk(&world, 100);
+    myco_sim_run_for(world.sim, 5000);
+    ok(all_up(&world) && all_delivered(&world),
+        "stars bypass the broken link %u-%u (standbys: %d, gossip: %d)", a, b, has_standbys,
+        with_gossip);
+    world_close(&world);
+}
+
 static void test_flapping_link(void)
 {
     struct world world;
@@ -687,6 +711,11 @@ int main(int argc, char **argv)
     test_relay_dies(MYCO_SIM_KILL);
     test_relay_dies(MYCO_SIM_POWER_LOSS);
     test_chain();
+    for (int with_gossip = 0; with_gossip < 2; with_gossip++) {
+        for (unsigned a = 0; a < 3; a++) /* The hub, the standby and the leaf of one cohort. */
+            for (unsigned b = a + 1; b < 6; b++) test_broken_link_in_stars(a, b, true, with_gossip);
+        test_broken_link_in_stars(0, 3, false, with_gossip);
+    }
     test_flapping_link();
     test_black_hole(false);
     test_black_hole(true);

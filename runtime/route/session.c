@@ -197,6 +197,13 @@ void myco__session_mark_open(
     adjust_relayed_session_count(route, 1);
 }
 
+/* In a star, the detour to a hub may be the only path to its leaves. */
+static void on_detour_changed(struct myco_route *route, const struct myco__peer *peer)
+{
+    if (!route->mesh && peer->linked && !peer->up && myco__is_hub_or_standby(route, peer->id))
+        myco__schedule_check_all(route);
+}
+
 static void on_established(
     struct myco_route *route, struct myco__peer *peer, const struct myco__session_open *open)
 {
@@ -208,8 +215,7 @@ static void on_established(
     mark_session_open(peer, open->sender_number);
     session->is_detour = route->mesh;
     myco__detour_pause_dialling(route, peer);
-    if (!route->mesh && peer->linked && myco__is_hub_or_standby(route, peer->id))
-        myco__schedule_check_all(route); /* This detour may be the only path to its leaves. */
+    on_detour_changed(route, peer);
     if (open->receiver_number == 0) myco__session_send_open(route, peer);
     if (was_presumed_up) {
         myco_list_remove(&session->unacked);
@@ -285,6 +291,7 @@ void myco__session_down(
     if (was_open) {
         route->stats.resets++;
         MYCO_METRIC_ADD(route->env->metrics, ROUTE_RESETS, 1);
+        on_detour_changed(route, peer);
     }
     if (was_open || was_presumed) myco__notify_peer_down(route, peer, true, reason);
 }

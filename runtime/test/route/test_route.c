@@ -573,6 +573,28 @@ static void test_broken_link_in_stars(unsigned a, unsigned b, bool has_standbys,
     world_close(&world);
 }
 
+static void test_lost_detour_between_hubs(void)
+{
+    struct world world;
+    world_open(&world, 37);
+    world.gossip = true;
+    for (unsigned i = 0; i < HOSTS; i++) {
+        world.hosts[i].generation = 1;
+        world.places[i].standby = 0;
+    }
+    world_start(&world);
+    settle(&world);
+    myco_sim_cut_both_ways(world.sim, 0, 3);
+    myco_sim_run_for(world.sim, 6000);
+    ok(world.hosts[0].pairs[4].up, "a hub reaches a leaf through the detour to that leaf's hub");
+    myco_sim_crash_kind(world.sim, 3, MYCO_SIM_KILL);
+    myco_sim_run_for(world.sim, 1000);
+    send(&world.hosts[0], 3, 1, 30);
+    myco_sim_run_for(world.sim, 10000);
+    ok(!world.hosts[0].pairs[4].up, "the leaf is reported as down when that detour closes");
+    world_close(&world);
+}
+
 static void test_flapping_link(void)
 {
     struct world world;
@@ -716,6 +738,7 @@ int main(int argc, char **argv)
             for (unsigned b = a + 1; b < 6; b++) test_broken_link_in_stars(a, b, true, with_gossip);
         test_broken_link_in_stars(0, 3, false, with_gossip);
     }
+    test_lost_detour_between_hubs();
     test_flapping_link();
     test_black_hole(false);
     test_black_hole(true);

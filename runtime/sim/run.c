@@ -171,12 +171,17 @@ static void handle_start_failure(struct sim_node *node, int status, const char *
 
 /* Returns the size of backup objects: small, so that shards span objects and pending uploads spill
  * to disk. It is larger under a memory limit, whose big values would take minutes to upload, and
- * under lasting faults, whose deadlines cover the snapshots of a resharding. */
+ * under lasting faults, whose deadlines cover the snapshots of a resharding. The same holds for the
+ * deadline of a drain, which waits for reshardings: at level=object, those can switch to their new
+ * shards only while uploads keep up with the workloads. */
 static uint32_t backup_object_size(const struct sim_world *world)
 {
     bool has_much_data =
         sim_has_feature(world, SIM_MEMORY_LIMIT) || sim_has_feature(world, SIM_LASTING);
-    uint32_t base_size = has_much_data ? 768 : 48;
+    bool drain_awaits_uploads = sim_has_feature(world, SIM_DRAIN) &&
+                                sim_has_feature(world, SIM_RESHARD) &&
+                                sim_has_feature(world, SIM_OBJECT_LEVEL);
+    uint32_t base_size = has_much_data || drain_awaits_uploads ? 768 : 48;
     return world->options.seed % 4 ? base_size << 2 * (world->options.seed % 4) : 0;
 }
 

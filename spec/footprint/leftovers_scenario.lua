@@ -21,6 +21,7 @@ local READS <const> = {
 
 -- A value goes to the journal and to snapshots or segments, and a job or delayed message is written at each transition.
 local WRITES_PER_VALUE <const>, BYTES_PER_CALL <const> = 5, 4096
+local QUIET_SECONDS <const>, QUIET_WAITS_MAX <const> = 0.02, 50
 local LINES_PER_MEMORY_CHECK <const> = 60
 local MEMORY_SECONDS <const>, DISK_SECONDS <const> = 20, 60
 local STORE_SECONDS <const> = 25 * 60 -- The store's objects are deleted ten minutes after their retention.
@@ -84,6 +85,16 @@ function Run:call(line)
   return select(3, probe.written()) - before - #self.cluster.nodes * (2 * driver.changed_bytes + BYTES_PER_CALL)
 end
 
+-- Timers and jobs of earlier lines also write to the journals, in bursts. This waits for the end of a burst first.
+function Run:call_when_quiet(line)
+  for _ = 1, QUIET_WAITS_MAX do
+    local before <const> = select(3, probe.written())
+    task.sleep(QUIET_SECONDS)
+    if select(3, probe.written()) == before then break end
+  end
+  return self:call(line)
+end
+
 function Run:run_line(line)
   local args <const> = line.args
   if line.verb == "septum" then
@@ -95,7 +106,7 @@ function Run:run_line(line)
   for i = 1, REPEATED[line.verb] and REPETITIONS or 1 do
     if key and i > 1 then args.key = ("{%s%d}"):format(key:gsub("%p", ""), i) end
     -- Background work, such as a timer's, can coincide with a call, but not with its repetitions too.
-    if self:call(line) > 0 and self:call(line) > 0 and self:call(line) > 0 then
+    if self:call(line) > 0 and self:call_when_quiet(line) > 0 and self:call_when_quiet(line) > 0 then
       self:report(line.verb == "pipeline" and "journaled-pipeline" or "journaled-read",
         "line %d journals more than it changes: %s %s", line.id, line.verb, args.commands or "")
     end

@@ -5,6 +5,8 @@ local known_failures <const> = require("spec.support.known_failures").of "footpr
 local M <const> = {}
 
 local STEPS <const>, VALUE_SIZE <const> = 150, 100000
+-- By default, glibc retains up to 64 MiB of freed memory in each thread. docs/memory.md recommends this value.
+local TRIM_THRESHOLD <const> = 2 << 20
 
 ---@alias footprint.report fun(is_ok: boolean, text: string)
 
@@ -19,6 +21,7 @@ function M.find(subject, seed, steps)
   local settings <const> = {
     seed = seed, steps = steps or STEPS, value_size = VALUE_SIZE, has_store = true, deletes_containers = seed % 2 == 0,
     nodes = seed % 3 == 0 and 3 or 1, modules = subject:has_module "redis" and { "redis" } or nil,
+    trim_threshold = TRIM_THRESHOLD,
   }
   local result <const> = subject:run("leftovers_scenario", settings)
   local shares <const> = {}

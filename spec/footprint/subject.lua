@@ -51,6 +51,7 @@ function Subject:run(scenario, settings)
   local given <const> = { directory = directory, plant = self.plant, ports = free_ports(2 * NODES_MAX) }
   for name, value in pairs(settings) do given[name] = value end
   local argv <const> = { "env", "LD_PRELOAD=" .. probe, "FOOTPRINT_PROBE=" .. probe }
+  if settings.trim_threshold then argv[#argv + 1] = "MALLOC_TRIM_THRESHOLD_=" .. settings.trim_threshold end
   if settings.counts_instructions then
     local words <const> = callgrind.command(directory, { "--instr-atstart=no", "--fair-sched=yes", "--vgdb=no", "-q" })
     table.move(words, 2, #words, #argv + 1, argv)

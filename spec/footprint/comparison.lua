@@ -9,6 +9,7 @@ local STEPS <const>, VALUE_SIZE <const> = 150, 2000
 local RUNS_MAX <const> = 20
 -- The results of these depend on when retries, delays and schedules become due.
 local TIMED_VERBS <const> = "events fetch take_job list read select stream_info"
+local PUBLISH_VERBS <const> = "publish stream_publish stream_batch"
 local RUNS <const> = {
   { condition = "none", nodes = 1 }, { condition = "none", nodes = 3 }, { condition = "full disk", nodes = 1 },
   { condition = "memory limit", nodes = 1 },
@@ -68,6 +69,12 @@ function Comparison:find_entry(condition, call, before, after)
   end
 end
 
+-- A stream remembers the ID of a message for a limited time.
+local function depends_on_time(call)
+  local verb <const> = call:match "%a[%w_]*"
+  return contains_any(verb, TIMED_VERBS) or contains_any(verb, PUBLISH_VERBS) and call:find " id=" ~= nil
+end
+
 -- Returns the first difference that is not listed.
 function Comparison:compare_steps(condition, old_steps, new_steps)
   local has_time_changed = false
@@ -76,7 +83,7 @@ function Comparison:compare_steps(condition, old_steps, new_steps)
     local entry <const> = before ~= after and self:find_entry(condition, step.call, before, after)
     if entry then self.used[entry], has_time_changed = true, has_time_changed or entry.changes_time == true end
     if entry and entry.changes_data then return nil end
-    if entry == nil and has_time_changed and contains_any(step.call:match "%a[%w_]*", TIMED_VERBS) then return nil end
+    if entry == nil and has_time_changed and depends_on_time(step.call) then return nil end
     if entry == nil then return ("%s\nbefore:%s\nafter: %s"):format(step.call, before, after) end
   end
 end

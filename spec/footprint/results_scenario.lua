@@ -90,7 +90,8 @@ return function(settings)
   local driver <const> = program.new_driver(clusters.open(settings), SETTLE_SECONDS, function(row)
     local kind <const>, rest <const> = row:match "^%d+ (%a+) %S+(.*)"
     if kind == "return" then fields = rest end
-    if kind == "event" then events[without_ids_and_times({}, rest)] = true end
+    -- A watch of services polls, so it can miss a brief state. The verb `await` shows that it reports a lasting one.
+    if kind == "event" and not rest:find " kind=services" then events[without_ids_and_times({}, rest)] = true end
   end)
   function driver.verbs.condition(args)
     CONDITIONS[settings.condition](args.is_active ~= nil)

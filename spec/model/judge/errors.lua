@@ -68,6 +68,10 @@ local function is_allowed(model, call)
         and model.matches(other.args.subject, args.subject)
     end)
   end
+  -- In Go, the release of a lost lock reports the loss. locks.lua checks that the loss had a cause.
+  if status == "EFENCED" and call.verb == "release" then
+    return not model:is_calm(call.finish) or model:node_stopping(handle) < call.finish
+  end
   if status == "EFENCED" then return args.fence and args.fence ~= "" end
   if call.verb == "reshard" and model:find("writer", function(writer) return writer.args.septum == args.name end) then
     return true

@@ -83,6 +83,7 @@ static void on_message(uint64_t peer, uint8_t type, struct myco_slice payload, v
         if (!core_idle_buffer_request(core, peer, payload)) core_serve_request(core, peer, payload);
         return;
     case MYCO_MESSAGE_RESPONSE: core_ops_on_response(core, peer, payload); return;
+    case MYCO_MESSAGE_RESPONSE_DROPPED: core_ops_on_dropped_response(core, peer, payload); return;
     case MYCO_MESSAGE_RELEASE: core_receipts_on_release(core, payload); return;
     case MYCO_MESSAGE_INTEREST:
     case MYCO_MESSAGE_PUBLISH:

@@ -26,6 +26,8 @@
         "Asks peers to send no more requests, because this node is stopping")                      \
     X(REQUEST, 24, DATA, NONE, "Sends a key-value request to the shard's primary")                 \
     X(RESPONSE, 25, DATA, NONE, "Replies to a key-value request")                                  \
+    X(RESPONSE_DROPPED, 30, CONTROL, RECEIPT_EXPIRY,                                               \
+        "Reports that the reply to a request did not fit into the send queue")                     \
     X(RELEASE, 29, DATA, RECEIPT_EXPIRY, "Reports that a client has the results of its writes")    \
     X(INTEREST, 32, CONTROL, NONE, "Announces a node's subscriptions")                             \
     X(PUBLISH, 33, DATA, NONE, "Delivers a published message")                                     \

@@ -575,18 +575,34 @@ void core_ack_leaving_peers(struct myco_core *core)
     }
 }
 
+/* Repeats a read, and settles a write. A write that cannot be settled fails with `message`. */
+static void recover_from_lost_reply(struct core_op *op, const char *message)
+{
+    if (!op->is_settling) op->message[0] = 0;
+    if (recover_from_unknown_outcome(op)) return;
+    if (op->is_write)
+        core_op_fail(op, MYCO_EUNKNOWN, message);
+    else
+        core_op_requeue(op);
+}
+
 void core_ops_peer_down(struct myco_core *core, uint64_t node)
 {
-    MYCO_LIST_EACH_OF (struct core_op, op, &core->client->pending_ops, link) {
-        if (op->state != CORE_OP_SENT || op->sent_to != node) continue;
-        if (!op->is_settling) op->message[0] = 0;
-        if (recover_from_unknown_outcome(op)) continue;
-        if (op->is_write)
-            core_op_fail(op, MYCO_EUNKNOWN,
-                "the connection to the primary was lost; the write may have been applied");
-        else
-            core_op_requeue(op);
-    }
+    MYCO_LIST_EACH_OF (struct core_op, op, &core->client->pending_ops, link)
+        if (op->state == CORE_OP_SENT && op->sent_to == node)
+            recover_from_lost_reply(
+                op, "the connection to the primary was lost; the write may have been applied");
+}
+
+void core_ops_on_dropped_response(struct myco_core *core, uint64_t from, struct myco_slice payload)
+{
+    struct myco_reader in = myco_reader(payload.data, payload.size);
+    uint64_t request_id = myco_read_u64(&in);
+    struct core_op *op = request_id ? myco_map_get(&core->client->sent_requests, request_id) : NULL;
+    if (!op || op->sent_to != from) return;
+    recover_from_lost_reply(
+        op, "the primary's send queue had no room for the reply; the write may have been applied");
+    if (!core_peer_accepts_requests(core, from)) core_ack_leaving_peers(core);
 }
 
 /* Also ends the operations that a callback creates, such as the next request of a batch. */

@@ -34,6 +34,8 @@ void core_ack_leaving_peers(struct myco_core *core);
 /* Returns the septum's state for direct access (created if needed), or NULL if it is unknown. */
 struct core_gates *core_gates_of(struct myco_core *core, uint64_t septum);
 void core_ops_on_response(struct myco_core *core, uint64_t from, struct myco_slice payload);
+/* Handles MYCO_MESSAGE_RESPONSE_DROPPED, which is the u64 request ID, like a lost connection. */
+void core_ops_on_dropped_response(struct myco_core *core, uint64_t from, struct myco_slice payload);
 
 /* Makes the watch omit values, starting with its next poll. */
 void core_watch_set_keys_only(struct core_watch *watch);

@@ -53,6 +53,9 @@ struct core_peer {
     /* Set during a graceful shutdown. If the peer is leaving, it has replied to all our requests.
      * If this node is leaving, the peer will send no more requests. */
     bool has_no_requests_left;
+    /* When a response last found the send queue full, and the size of its value. */
+    uint64_t dropped_response_ms;
+    size_t dropped_response_size;
 };
 
 /* The stages of a graceful shutdown, in order. */
@@ -202,8 +205,9 @@ void core_fail_later(
 /* Runs the deferred completions of a closing core, including those that their callbacks add. */
 void core_run_deferred_completions(struct myco_core *core);
 
-/* Takes ownership of the payload, and drops it if it cannot be sent. */
-void core_send(struct myco_core *core, uint64_t to, uint8_t type, struct myco_buf *payload);
+/* Takes ownership of the payload. If it cannot be sent, drops it and returns the reason. */
+MYCO_OPTIONAL_RESULT int core_send(
+    struct myco_core *core, uint64_t to, uint8_t type, struct myco_buf *payload);
 /* Returns whether the peer is connected, and supports the feature that the message type needs. */
 bool core_peer_supports_message(uint64_t node, uint8_t type, void *core);
 /* The messages of a graceful shutdown (lifecycle/shutdown_request_drain.c). */

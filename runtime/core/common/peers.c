@@ -60,7 +60,7 @@ bool core_peer_supports_message(uint64_t node, uint8_t type, void *core)
     return core_peer_supports(core, node, message_features[type]);
 }
 
-void core_send(struct myco_core *core, uint64_t to, uint8_t type, struct myco_buf *payload)
+int core_send(struct myco_core *core, uint64_t to, uint8_t type, struct myco_buf *payload)
 {
     static const uint8_t lanes[256] = {
 #define X(symbol, number, lane, feature, owner) [number] = MYCO_LANE_##lane,
@@ -71,12 +71,13 @@ void core_send(struct myco_core *core, uint64_t to, uint8_t type, struct myco_bu
         message_features[type] == MYCO_FEATURE_NONE || core_peer_supports_message(to, type, core);
     if (!core->transport || !is_supported) {
         myco_buf_free(payload);
-        return;
+        return MYCO_ENOTCONN;
     }
     int rc = core->transport->ops->send(core->transport, to, lanes[type], type, payload);
     if (rc)
         MYCO_TRACE(core->env->log, "net", "could not send a message to a peer", "type=%u error=%s",
             type, myco_errname(rc));
+    return rc;
 }
 
 bool core_peer_accepts_requests(struct myco_core *core, uint64_t node)

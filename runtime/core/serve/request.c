@@ -73,17 +73,44 @@ static const struct core_request_kind *read_request(const struct myco_core *core
     return myco_read_done(&in) ? kind : NULL;
 }
 
-static void send_result(const struct core_token *token, const struct myco_result *result)
+static struct myco_buf encode_response(
+    const struct core_token *token, const struct myco_result *result)
 {
     struct myco_buf out = {0};
     myco_buf_reserve(&out, 64 + result->value.size);
     myco_buf_u64(&out, token->request_id);
     core_change_result_write(result, &out);
     core_shard_positions_write(token, &out);
-    if (token->request_id & MYCO_DIRECT_CALL_ID_BIT)
+    return out;
+}
+
+/* Returns false if the send queue is full. In a burst, only the first value is copied in vain. */
+static bool try_send_response(const struct core_token *token, const struct myco_result *result)
+{
+    struct myco_core *core = token->core;
+    struct core_peer *peer = myco_map_get(&core->peers, token->node);
+    if (peer && peer->dropped_response_size && result->value.size >= peer->dropped_response_size &&
+        peer->dropped_response_ms == myco_now_ms(core->env))
+        return false;
+    struct myco_buf out = encode_response(token, result);
+    if (core_send(core, token->node, MYCO_MESSAGE_RESPONSE, &out) != MYCO_EFULL) return true;
+    if (peer) {
+        peer->dropped_response_ms = myco_now_ms(core->env);
+        peer->dropped_response_size = result->value.size;
+    }
+    return false;
+}
+
+static void send_result(const struct core_token *token, const struct myco_result *result)
+{
+    struct myco_buf out = {0};
+    if (token->request_id & MYCO_DIRECT_CALL_ID_BIT) {
+        out = encode_response(token, result);
         myco_route_reply(token->core->route, token->node, MYCO_MESSAGE_RESPONSE, &out);
-    else
-        core_send(token->core, token->node, MYCO_MESSAGE_RESPONSE, &out);
+    } else if (!try_send_response(token, result)) {
+        myco_buf_u64(&out, token->request_id); /* Otherwise the caller waits for its timeout. */
+        core_send(token->core, token->node, MYCO_MESSAGE_RESPONSE_DROPPED, &out);
+    }
 }
 
 /* A response is the u64 request ID, followed by a result (core_change_result_write()). */

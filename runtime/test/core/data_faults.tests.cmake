@@ -1,7 +1,7 @@
 # The data path under faults, on three simulated nodes (data_kit.h).
 foreach(test damaged_messages interrupted_operations group_lifecycle stream_limits segment_repair
              loader_stages write_behind_faults key_requests messaging outbox_limits
-             write_failover forwarded_messages publish_order stream_refusals)
+             write_failover forwarded_messages publish_order stream_refusals full_send_queue)
   myco_test(${test} LAYERS core)
 endforeach()
 myco_test(write_receipts LAYERS core ${redis_engine_if_built})

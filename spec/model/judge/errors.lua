@@ -40,6 +40,13 @@ local function was_resharded(model, call)
   )
 end
 
+local function was_lost(handle)
+  for _, event in ipairs(handle.events) do
+    if event.kind == "lost" then return true end
+  end
+  return false
+end
+
 local function is_allowed(model, call)
   local status <const>, args <const> = call.status, call.args
   if status == "OK" or status == "SKIPPED" then return true end
@@ -68,9 +75,8 @@ local function is_allowed(model, call)
         and model.matches(other.args.subject, args.subject)
     end)
   end
-  -- In Go, the release of a lost lock reports the loss. locks.lua checks that the loss had a cause.
-  if status == "EFENCED" and call.verb == "release" then
-    return not model:is_calm(call.finish) or model:node_stopping(handle) < call.finish
+  if status == "EFENCED" and call.verb == "release" then -- In Go, this reports that the lock was lost.
+    return was_lost(handle) and (not model:is_calm(call.finish) or model:node_stopping(handle) < call.finish)
   end
   if status == "EFENCED" then return args.fence and args.fence ~= "" end
   if call.verb == "reshard" and model:find("writer", function(writer) return writer.args.septum == args.name end) then

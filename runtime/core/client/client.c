@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/backoff.h"
 #include "base/internal_limits.h"
 #include "core/client/cache_request_builders.h"
 #include "core/client/client_internal.h"
@@ -15,7 +16,9 @@
 #include "core/serve/value_compression.h"
 #include "core/serve/write_receipts.h"
 
-#define RETRY_INTERVAL_MS      10        /* The interval between attempts. */
+#define RETRY_INTERVAL_MS      10  /* The interval between attempts. */
+#define BACKOFF_MS_MIN         100 /* The longest wait after a dropped response. It then doubles. */
+#define BACKOFF_MS_MAX         1600
 #define PAUSE_THRESHOLD_NS     500000000 /* A longer gap between checks means the process was paused. */
 #define PROCESS_PAUSE_GRACE_MS 1000
 
@@ -400,6 +403,7 @@ static void attempt_op(struct core_op *op)
     struct myco_core *core = op->core;
     op->waits_for_write = false;
     if (!core->joined) return; /* Its copy of the replicated state may be incomplete. */
+    if (op->backoff_ms && myco_now_ms(core->env) < op->backoff_end_ms) return;
     if (op->is_settling) {
         attempt_settlement(op);
         return;
@@ -600,6 +604,8 @@ void core_ops_on_dropped_response(struct myco_core *core, uint64_t from, struct 
     uint64_t request_id = myco_read_u64(&in);
     struct core_op *op = request_id ? myco_map_get(&core->client->sent_requests, request_id) : NULL;
     if (!op || op->sent_to != from) return;
+    op->backoff_ms = myco_backoff_next(BACKOFF_MS_MIN, BACKOFF_MS_MAX, op->backoff_ms);
+    op->backoff_end_ms = myco_now_ms(core->env) + myco_random_below(core->env, op->backoff_ms);
     recover_from_lost_reply(
         op, "the primary's send queue had no room for the reply; the write may have been applied");
     if (!core_peer_accepts_requests(core, from)) core_ack_leaving_peers(core);

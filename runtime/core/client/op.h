@@ -75,6 +75,7 @@ struct core_op {
         uint32_t mark_count;
         struct myco_deferred deferred_attempt;
         uint64_t started_ns, deadline_ns, request_id, token_id, sent_to;
+        uint64_t backoff_ms, backoff_end_ms; /* Set if the primary had no room for a response. */
         myco_result_cb cb;
         void *data;
         bool is_cancelled;

@@ -53,9 +53,7 @@ struct core_peer {
     /* Set during a graceful shutdown. If the peer is leaving, it has replied to all our requests.
      * If this node is leaving, the peer will send no more requests. */
     bool has_no_requests_left;
-    /* When a response last found the send queue full, and the size of its value. */
-    uint64_t dropped_response_ms;
-    size_t dropped_response_size;
+    uint64_t dropped_response_ms; /* When it was last told that a response did not fit. */
 };
 
 /* The stages of a graceful shutdown, in order. */

@@ -11,6 +11,8 @@
 #include "core/serve/write_receipts.h"
 #include "route/route.h"
 
+#define LARGE_VALUE_SIZE (16 * 1024)
+
 /* The flags in the byte of the fifth slot. The last two need the feature `receipt_expiry`. */
 enum { FIFTH_SLOT = 1, HAS_WRITE_ID = 2, HAS_KEEP_TIME = 4, FOLLOWS_UNSETTLED = 8 };
 
@@ -73,44 +75,42 @@ static const struct core_request_kind *read_request(const struct myco_core *core
     return myco_read_done(&in) ? kind : NULL;
 }
 
-static struct myco_buf encode_response(
-    const struct core_token *token, const struct myco_result *result)
+/* Without this report, the caller would wait for its timeout. */
+static void report_dropped_response(const struct core_token *token)
 {
+    struct myco_buf out = {0};
+    myco_buf_u64(&out, token->request_id);
+    if (core_send(token->core, token->node, MYCO_MESSAGE_RESPONSE_DROPPED, &out)) return;
+    struct core_peer *peer = myco_map_get(&token->core->peers, token->node);
+    if (peer) peer->dropped_response_ms = myco_now_ms(token->core->env);
+}
+
+/* Avoids copying each large value of a burst after the first one has found the queue full. */
+static bool is_known_not_to_fit(const struct core_token *token, size_t value_size)
+{
+    if (value_size < LARGE_VALUE_SIZE) return false;
+    const struct core_peer *peer = myco_map_get(&token->core->peers, token->node);
+    return peer && peer->dropped_response_ms == myco_now_ms(token->core->env);
+}
+
+static void send_result(const struct core_token *token, const struct myco_result *result)
+{
+    bool is_direct = token->request_id & MYCO_DIRECT_CALL_ID_BIT;
+    if (!is_direct && is_known_not_to_fit(token, result->value.size)) {
+        report_dropped_response(token);
+        return;
+    }
     struct myco_buf out = {0};
     myco_buf_reserve(&out, 64 + result->value.size);
     myco_buf_u64(&out, token->request_id);
     core_change_result_write(result, &out);
     core_shard_positions_write(token, &out);
-    return out;
-}
-
-/* Returns false if the send queue is full. In a burst, only the first value is copied in vain. */
-static bool try_send_response(const struct core_token *token, const struct myco_result *result)
-{
-    struct myco_core *core = token->core;
-    struct core_peer *peer = myco_map_get(&core->peers, token->node);
-    if (peer && peer->dropped_response_size && result->value.size >= peer->dropped_response_size &&
-        peer->dropped_response_ms == myco_now_ms(core->env))
-        return false;
-    struct myco_buf out = encode_response(token, result);
-    if (core_send(core, token->node, MYCO_MESSAGE_RESPONSE, &out) != MYCO_EFULL) return true;
-    if (peer) {
-        peer->dropped_response_ms = myco_now_ms(core->env);
-        peer->dropped_response_size = result->value.size;
-    }
-    return false;
-}
-
-static void send_result(const struct core_token *token, const struct myco_result *result)
-{
-    struct myco_buf out = {0};
-    if (token->request_id & MYCO_DIRECT_CALL_ID_BIT) {
-        out = encode_response(token, result);
+    bool is_final = result->status != MYCO_EBUSY; /* A long command also reports its progress. */
+    if (is_direct)
         myco_route_reply(token->core->route, token->node, MYCO_MESSAGE_RESPONSE, &out);
-    } else if (!try_send_response(token, result)) {
-        myco_buf_u64(&out, token->request_id); /* Otherwise the caller waits for its timeout. */
-        core_send(token->core, token->node, MYCO_MESSAGE_RESPONSE_DROPPED, &out);
-    }
+    else if (core_send(token->core, token->node, MYCO_MESSAGE_RESPONSE, &out) == MYCO_EFULL &&
+             is_final)
+        report_dropped_response(token);
 }
 
 /* A response is the u64 request ID, followed by a result (core_change_result_write()). */

@@ -21,6 +21,7 @@
 #define BACKOFF_MS_MAX         1600
 #define PAUSE_THRESHOLD_NS     500000000 /* A longer gap between checks means the process was paused. */
 #define PROCESS_PAUSE_GRACE_MS 1000
+#define QUEUE_FULL_MESSAGE     "the primary's send queue had no room for the reply"
 
 void core_result_copy_value(struct myco_result *result, struct myco_buf *copy, bool is_write)
 {
@@ -606,8 +607,9 @@ void core_ops_on_dropped_response(struct myco_core *core, uint64_t from, struct 
     if (!op || op->sent_to != from) return;
     op->backoff_ms = myco_backoff_next(BACKOFF_MS_MIN, BACKOFF_MS_MAX, op->backoff_ms);
     op->backoff_end_ms = myco_now_ms(core->env) + myco_random_below(core->env, op->backoff_ms);
-    recover_from_lost_reply(
-        op, "the primary's send queue had no room for the reply; the write may have been applied");
+    bool is_read = !op->is_write; /* A write may end in the next call, which frees it. */
+    recover_from_lost_reply(op, QUEUE_FULL_MESSAGE "; the write may have been applied");
+    if (is_read) snprintf(op->message, sizeof op->message, "%s", QUEUE_FULL_MESSAGE);
     if (!core_peer_accepts_requests(core, from)) core_ack_leaving_peers(core);
 }
 

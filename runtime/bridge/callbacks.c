@@ -148,29 +148,55 @@ struct callback_invocation {
     struct myco__callback *callback;
     myco__push_cb push;
     const void *payload;
+    bool is_result; /* A task waits for it. */
+    bool has_called;
 };
 
 static int protected_invoke(lua_State *L)
 {
     struct callback_invocation *invocation = lua_touserdata(L, 1);
+    struct myco__lua_memory *memory = &invocation->callback->state->memory;
     lua_rawgeti(L, LUA_REGISTRYINDEX, invocation->callback->function_ref);
+    memory->is_pushing_result = invocation->is_result;
     int first_arg = lua_gettop(L) + 1, count = invocation->push(L, invocation->payload);
     if (invocation->callback->handle_type) wrap_in_userdata(L, first_arg, invocation->callback);
+    memory->is_pushing_result = false;
+    invocation->has_called = true;
     lua_call(L, count, 0);
     return 0;
 }
 
+/* Returns false if the arguments could not be pushed, so that the function was not called. */
+MYCO_OPTIONAL_RESULT static bool invoke(struct callback_invocation invocation, struct myco_err *err)
+{
+    struct myco__lua_state *state = invocation.callback->state;
+    const struct myco__queue_poller *poller = invocation.callback->poller;
+    if (!state) return true;
+    MYCO_ASSERT(!poller || myco_thread_is_current(poller->thread));
+    /* A Lua error is logged, and no caller waits for it. */
+    (void)myco__state_enter(state, protected_invoke, &invocation, err);
+    state->memory.is_pushing_result = false;
+    return invocation.has_called;
+}
+
 void myco__callback_invoke(struct myco__callback *callback, myco__push_cb push, const void *payload)
 {
-    struct callback_invocation invocation = {callback, push, payload};
-    if (!callback->state) return;
-    MYCO_ASSERT(!callback->poller || myco_thread_is_current(callback->poller->thread));
-    /* A Lua error is logged, and no caller waits for it. */
-    (void)myco__state_enter(callback->state, protected_invoke, &invocation, NULL);
+    invoke((struct callback_invocation){callback, push, payload}, NULL);
+}
+
+/* The operation may have been a write that took effect, so the code is EUNKNOWN. */
+static int push_lost_result(lua_State *L, const void *cause)
+{
+    struct myco_err err;
+    myco_err(&err, MYCO_EUNKNOWN, "cannot pass the result to Lua (%.80s): run fewer calls at once",
+        ((const struct myco_err *)cause)->message);
+    return myco__push_err(L, &err);
 }
 
 void myco__callback_finish(struct myco__callback *callback, myco__push_cb push, const void *payload)
 {
-    myco__callback_invoke(callback, push, payload);
+    struct myco_err err;
+    if (!invoke((struct callback_invocation){callback, push, payload, .is_result = true}, &err))
+        myco__callback_invoke(callback, push_lost_result, &err);
     myco__callback_release(callback);
 }

@@ -20,6 +20,8 @@
 #define FAIL_ABOVE         (MYCO_LUA_MEMORY_MAX + 48 * MIB)
 #define RESERVE_BLOCK_MAX  (4 * MIB)
 #define FULL_ABOVE         (MYCO_LUA_MEMORY_MAX / 10 * 9)
+/* The results of calls cannot use this much, so that the tasks that wait for them can still run. */
+#define RESULT_HEADROOM (8 * MIB)
 
 #define COLLECT_ABOVE      (4 * MIB)
 #define COLLECT_STEP_NS    2000000
@@ -46,8 +48,10 @@ static bool may_exceed_limit(struct myco__lua_state *state, size_t growth)
 {
     size_t used_bytes = state->used_bytes + growth;
     if (!is_in_protected_call(state)) return true;
-    if (!state->watchdog.limit_ticks || myco__only_reports(&state->watchdog)) return false;
-    if (growth > RESERVE_BLOCK_MAX || used_bytes > FAIL_ABOVE) return false;
+    size_t headroom = state->memory.is_pushing_result ? 0 : RESULT_HEADROOM;
+    if (!state->watchdog.limit_ticks || myco__only_reports(&state->watchdog))
+        return used_bytes <= MYCO_LUA_MEMORY_MAX + headroom;
+    if (growth > RESERVE_BLOCK_MAX || used_bytes > FAIL_ABOVE + headroom) return false;
     if (used_bytes > CHECK_ABOVE && state->limit.depth > 0) {
         state->memory.is_check_due = true;
         myco__watchdog_set_hook(&state->watchdog, atomic_load(&state->watchdog.running), 1);

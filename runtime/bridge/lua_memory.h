@@ -17,6 +17,7 @@ struct myco__lua_state;
 struct myco__lua_memory {
     bool is_check_due;        /* The hook must call myco__memory_check() */
     bool is_collector_paused; /* A stack has reached its limit in this entry from C */
+    bool is_pushing_result;   /* The result of a call is being converted to Lua values */
     unsigned failed_checks;   /* Consecutive collections that left the state above its limit */
     uint64_t next_check_ns;   /* Until then, a check that keeps failing does not collect again */
     uint64_t last_failure_ns; /* When Lua code last ran out of memory, or 0 */

@@ -343,3 +343,24 @@ describe("the memory of a node's Lua state", function()
     assert.is_true(tonumber(most_mib) < 30, most_mib)
   end)
 end)
+
+describe("the memory of a program's Lua state", function()
+  it("is too small for the results of many concurrent calls, but each call ends", function()
+    folder = helper.new_folder()
+    finally(function() helper.remove(folder) end)
+    local program <const> = helper.write(folder .. "/reads.lua", [[
+      local task, node = require "mycorrizal.task", assert(require("mycorrizal").open { data = ... })
+      local stream = assert(node.cytoplasm:stream("large", { partitions = 1 }))
+      assert(stream:publish("large", ("x"):rep(1000000)))
+      local ballast, calls = {}, {}
+      for i = 1, 250 do ballast[i] = ("x"):rep(1000000) end
+      for i = 1, 100 do calls[i] = task.spawn(pcall, stream.read, stream, { from = 1, count = 1 }) end
+      local failed = 0
+      assert(task.deadline(20, function()
+        for _, call in ipairs(calls) do failed = failed + (select(2, call:join()) == nil and 1 or 0) end
+        return true
+      end))
+      print(failed > 0 and "all ended" or "none failed")]])
+    assert.equal("all ended\n", helper.run { "lua", program, folder .. "/data" }.out)
+  end)
+end)

@@ -188,7 +188,8 @@ void myco__callback_invoke(struct myco__callback *callback, myco__push_cb push, 
 static int push_lost_result(lua_State *L, const void *cause)
 {
     struct myco_err err;
-    myco_err(&err, MYCO_EUNKNOWN, "cannot pass the result to Lua (%.80s): run fewer calls at once",
+    myco_err(&err, MYCO_EUNKNOWN,
+        "cannot pass the result to Lua (%.80s): free memory, or request less at once",
         ((const struct myco_err *)cause)->message);
     return myco__push_err(L, &err);
 }

@@ -363,4 +363,14 @@ describe("the memory of a program's Lua state", function()
       print(failed > 0 and "all ended" or "none failed")]])
     assert.equal("all ended\n", helper.run { "lua", program, folder .. "/data" }.out)
   end)
+
+  it("is full, and a failed sync of a file is still reported as a failure", function()
+    folder = helper.new_folder()
+    finally(function() helper.remove(folder) end)
+    local program <const> = helper.write(folder .. "/sync.lua", [[
+      local file, ballast = require "mycorrizal.io.file", {}
+      for i = 1, 258 do ballast[i] = ("x"):rep(1 << 20) end
+      print((file.sync(9999)), #ballast)]])
+    assert.equal("nil\t258\n", helper.run { "lua", program }.out)
+  end)
 end)

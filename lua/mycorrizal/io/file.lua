@@ -47,9 +47,8 @@ local function await_fs(fn, ...)
   return value
 end
 
--- Like await_fs(), for a call without a result. `operation` begins the error message.
-local function await_success(operation, fn, ...)
-  local ok, message = await_fs(fn, ...)
+-- Converts the outcome of a call without a result. `operation` begins the error message.
+local function convert_status(operation, ok, message)
   if not ok then return convert_uv_error(operation, message) end
   return true
 end
@@ -119,7 +118,7 @@ end
 ---@return string? message
 ---@return string? code
 function M.sync(descriptor)
-  return await_success("sync", core.sync_file, descriptor)
+  return convert_status("sync", task.await(core.sync_file, descriptor))
 end
 
 --- Waits until the entries of a directory are on disk.
@@ -128,7 +127,7 @@ end
 ---@return string? message
 ---@return string? code
 function M.sync_directory(directory)
-  return await_success("cannot sync " .. directory, core.sync_directory, directory)
+  return convert_status("cannot sync " .. directory, task.await(core.sync_directory, directory))
 end
 
 --- Truncates a file to `size` bytes.
@@ -140,7 +139,7 @@ end
 function M.truncate(descriptor, size)
   -- On Windows, libuv cannot truncate a file that was opened with "a".
   if platform.is_windows then return core.truncate(descriptor, size) end
-  return await_success("cannot truncate a file", uv.fs_ftruncate, descriptor, size)
+  return convert_status("cannot truncate a file", await_fs(uv.fs_ftruncate, descriptor, size))
 end
 
 --- Renames a file, replacing any existing file at `to`.
@@ -150,7 +149,7 @@ end
 ---@return string? message
 ---@return string? code
 function M.rename(from, to)
-  return await_success(("cannot rename %s to %s"):format(from, to), core.rename_file, from, to)
+  return convert_status(("cannot rename %s to %s"):format(from, to), task.await(core.rename_file, from, to))
 end
 
 --- Removes a file (unlink).
@@ -159,7 +158,7 @@ end
 ---@return string? message
 ---@return string? code
 function M.remove(path)
-  return await_success("cannot remove " .. path, uv.fs_unlink, for_system(path))
+  return convert_status("cannot remove " .. path, await_fs(uv.fs_unlink, for_system(path)))
 end
 
 --- Returns the offset of the first non-zero byte at or after `offset`, or the file's size. Skips sparse regions.

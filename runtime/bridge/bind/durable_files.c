@@ -1,7 +1,7 @@
 /* Lua bindings that sync and rename files on the thread pool. libuv's own functions promise too
  * little: on macOS they hide a failed flush, and on Windows a rename is not written through.
  *
- * As with luv, a callback receives nil and true, or a message such as "ENOSPC: …". */
+ * A callback receives true, or nil and a message such as "ENOSPC: …". */
 #include <errno.h>
 
 #include "base/assert.h"
@@ -30,14 +30,7 @@ static int uv_error_from_errno(int errnum)
 static int push_result(lua_State *L, const void *payload)
 {
     const struct file_request *request = payload;
-    if (request->result == 0) {
-        lua_pushnil(L);
-        lua_pushboolean(L, true);
-        return 2;
-    }
-    int error = uv_error_from_errno(-request->result);
-    lua_pushfstring(L, "%s: %s", uv_err_name(error), uv_strerror(error));
-    return 1;
+    return myco__push_uv_status(L, request->result ? uv_error_from_errno(-request->result) : 0);
 }
 
 static void on_done(uv_work_t *work, int status)

@@ -241,7 +241,8 @@ static bool health_checks_match_faults(struct sim_progress_checker *lasting)
             myco_commands_leader(core->commands) && !core_is_cut_off(core, reason, sizeof reason);
         if (!healthy && faults->majority_hosts & sim_host_bit(i))
             return UNMET(lasting, "n%u fails its health check, because %s", i + 1, reason);
-        if (healthy && faults->isolated_hosts & sim_host_bit(i))
+        if (healthy && faults->isolated_hosts & sim_host_bit(i) &&
+            !sim_has_feature(lasting->world, SIM_CLIENT_NODES)) /* A client node can relay. */
             return UNMET(lasting, "n%u is isolated, but passes its health check", i + 1);
     }
     return true;

@@ -470,6 +470,8 @@ void myco__tail_set_idle_sleep_ms(struct myco_raft_log *log, unsigned ms);
 /* Returns whether this node is the leader, or recently received a Raft message from the leader. */
 bool myco__tail_has_leader_contact(const struct myco_raft_log *log);
 bool myco__tail_has_upstream(const struct myco_raft_log *log);
+/* A follower that cannot store entries gets none from the leader, so it needs an upstream. */
+bool myco__tail_cannot_store(const struct myco_raft_log *log);
 const struct myco__raft_config *myco__tailed_raft_config(const struct myco_raft_log *log);
 void myco__tail_restore_snapshot(struct myco_raft_log *log);
 /* Returns the next committed entry received from the upstream node, or NULL if there is none. */

@@ -102,17 +102,19 @@ bool myco__tail_has_upstream(const struct myco_raft_log *log)
            myco__raft_now_ms(log) < tail->leader_contact_ms + UPSTREAM_STALE_MS;
 }
 
+bool myco__tail_cannot_store(const struct myco_raft_log *log)
+{
+    return (log->env->is_disk_hung || log->store.temporary_error) && !myco_raft_log_is_leader(log);
+}
+
 /* Returns whether to fetch the log from a neighbour. Raft servers first wait for the leader. */
 static bool needs_upstream(const struct myco_raft_log *log)
 {
     if (log->failed != 0 || !myco__tail_is_enabled(log) || log->tail.is_paused) return false;
     if (!myco__tail_is_raft_server(log))
         return !myco_raft_log_is_empty(log) || log->tail.gossip_leader_id != 0;
-    /* A follower that cannot store entries gets none from the leader, so it needs a neighbour. */
-    bool cannot_store =
-        (log->env->is_disk_hung || log->store.temporary_error) && !myco_raft_log_is_leader(log);
     if (myco__tail_has_leader_contact(log))
-        return cannot_store || log->config_scanned_index < log->applied;
+        return myco__tail_cannot_store(log) || log->config_scanned_index < log->applied;
     uint64_t last_contact_ms = max_u64(log->leader_contact_ms, log->tail.started_ms);
     return myco__raft_now_ms(log) >= last_contact_ms + LEADER_CONTACT_VALID_MS;
 }

@@ -14,10 +14,11 @@
 #define CONTACT_MARGIN_MS         100
 #define SNAPSHOT_RETAIN_MS        2000 /* How long a snapshot is kept after its last chunk request. */
 
-/* Returns whether this node hears from the leader through Raft, and not through a neighbour. */
+/* Returns whether this node gets the log through Raft, and not through a neighbour. */
 static bool has_direct_leader_contact(const struct myco_raft_log *log)
 {
-    return myco__tail_is_raft_server(log) && myco__tail_has_leader_contact(log);
+    return myco__tail_is_raft_server(log) && myco__tail_has_leader_contact(log) &&
+           !myco__tail_cannot_store(log);
 }
 
 uint8_t myco__tail_hops_to_leader(const struct myco_raft_log *log)

@@ -185,6 +185,25 @@ static void stops_at_conflict(void)
     world_free(&world);
 }
 
+/* Otherwise the nodes that tail such a voter would keep it, and receive nothing. */
+static void hung_voter_without_upstream(void)
+{
+    struct world world;
+    struct myco_raft_log_tail_status tail;
+    begin(&world, 6);
+    same(&world, 10);
+    struct server *voter = &world.servers[world_leader(&world) == &world.servers[0]];
+    voter->env.is_disk_hung = true;
+    myco_raft_log_tail_status(voter->log, &tail);
+    is_int(tail.leader_hops, MYCO__TAIL_HOPS_DISCONNECTED,
+        "a voter whose disk hangs does not offer the log until it has an upstream");
+    world_run(&world, 10000);
+    myco_raft_log_tail_status(voter->log, &tail);
+    ok(tail.leader_hops < MYCO__TAIL_LEADER_HOPS_MAX, "it offers the log again once it has one");
+    ok(same(&world, 5), "all nodes follow the log");
+    world_free(&world);
+}
+
 static void survives(uint64_t seed)
 {
     struct world world;
@@ -215,6 +234,7 @@ int main(void)
     for (uint64_t seed = 2; seed <= 4; seed++) receives_snapshot_in_chunks(seed, 15);
     subscribes_during_config_change();
     stops_at_conflict();
+    hung_voter_without_upstream();
     for (uint64_t seed = 1; seed <= 5; seed++) survives(seed);
     return plan_done();
 }

@@ -78,7 +78,7 @@ local function is_allowed(model, call)
   if status == "EFENCED" and call.verb == "release" then -- In Go, this reports that the lock was lost.
     return was_lost(handle) and (not model:is_calm(call.finish) or model:node_stopping(handle) < call.finish)
   end
-  if status == "EFENCED" then return args.fence and args.fence ~= "" end
+  if status == "EFENCED" and args.fence and args.fence ~= "" then return true end
   if call.verb == "reshard" and model:find("writer", function(writer) return writer.args.septum == args.name end) then
     return true
   end

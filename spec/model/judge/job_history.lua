@@ -92,6 +92,10 @@ local function read_events(model)
     elseif key and event.kind == "end" then
       local attempt <const> = table.remove(running[key], 1)
       attempt.finish, attempt.finish_ms, attempt.outcome = event.index, event.ms, event.outcome
+      -- A call inside the handler can make it exceed the worker's time limit, which starts before the event `begin`.
+      if attempt.job and worker.args.limit and event.ms - attempt.start_ms >= tonumber(worker.args.limit) / 2 then
+        attempt.job.may_time_out = true
+      end
       if event.may_return and event.outcome ~= "ok" and model:closing(worker) < model:settled(event.index) then
         attempt.is_uncertain = true
       end

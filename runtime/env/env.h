@@ -56,7 +56,8 @@ struct myco_env {
     myco_datagram_cb on_datagram; /* set by the core before any datagram arrives */
     void *on_datagram_data;
     struct myco_latency latency, voter_latency; /* The worst among all peers, and among voters. */
-    bool is_disk_hung;                          /* This node's disk does not complete syncs. */
+    bool is_sync_overdue;                       /* This node's disk does not complete a sync. */
+    bool is_disk_hung;                          /* A sync is overdue, or was recently. */
     /* The time on which the voters agree, minus myco_elapsed_ms(). 0 if there is no cluster. */
     uint64_t agreed_clock_offset_ms;
     /* private */

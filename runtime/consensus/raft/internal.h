@@ -221,6 +221,7 @@ struct myco__log_tailing_state {
     bool is_subscription_accepted; /* The upstream has accepted this node's subscription. */
     uint64_t last_request_sent_ms; /* When the last request was sent. */
     uint64_t leader_contact_ms;    /* The last known contact of any Raft server with the leader. */
+    uint64_t announced_contact_ms; /* The last direct contact that this node told others of. */
     uint8_t leader_hops;           /* Hops to the leader. */
     unsigned attempt_count;        /* Subscription attempts since the last accepted one. */
     uint64_t upstream_hints[MYCO__TAIL_HINTS_MAX];
@@ -470,8 +471,8 @@ void myco__tail_set_idle_sleep_ms(struct myco_raft_log *log, unsigned ms);
 /* Returns whether this node is the leader, or recently received a Raft message from the leader. */
 bool myco__tail_has_leader_contact(const struct myco_raft_log *log);
 bool myco__tail_has_upstream(const struct myco_raft_log *log);
-/* A follower that cannot store entries gets none from the leader, so it needs an upstream. */
-bool myco__tail_cannot_store(const struct myco_raft_log *log);
+/* Returns whether this node is a follower that cannot store entries at the moment. */
+bool myco__tail_is_blocked_by_disk(const struct myco_raft_log *log);
 const struct myco__raft_config *myco__tailed_raft_config(const struct myco_raft_log *log);
 void myco__tail_restore_snapshot(struct myco_raft_log *log);
 /* Returns the next committed entry received from the upstream node, or NULL if there is none. */

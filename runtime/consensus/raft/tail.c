@@ -102,9 +102,10 @@ bool myco__tail_has_upstream(const struct myco_raft_log *log)
            myco__raft_now_ms(log) < tail->leader_contact_ms + UPSTREAM_STALE_MS;
 }
 
-bool myco__tail_cannot_store(const struct myco_raft_log *log)
+bool myco__tail_is_blocked_by_disk(const struct myco_raft_log *log)
 {
-    return (log->env->is_disk_hung || log->store.temporary_error) && !myco_raft_log_is_leader(log);
+    return (log->env->is_sync_overdue || log->store.temporary_error) &&
+           !myco_raft_log_is_leader(log);
 }
 
 /* Returns whether to fetch the log from a neighbour. Raft servers first wait for the leader. */
@@ -113,8 +114,11 @@ static bool needs_upstream(const struct myco_raft_log *log)
     if (log->failed != 0 || !myco__tail_is_enabled(log) || log->tail.is_paused) return false;
     if (!myco__tail_is_raft_server(log))
         return !myco_raft_log_is_empty(log) || log->tail.gossip_leader_id != 0;
+    /* A follower that cannot store entries gets none from the leader, so it needs a neighbour. */
+    bool cannot_store =
+        (log->env->is_disk_hung || log->store.temporary_error) && !myco_raft_log_is_leader(log);
     if (myco__tail_has_leader_contact(log))
-        return myco__tail_cannot_store(log) || log->config_scanned_index < log->applied;
+        return cannot_store || log->config_scanned_index < log->applied;
     uint64_t last_contact_ms = max_u64(log->leader_contact_ms, log->tail.started_ms);
     return myco__raft_now_ms(log) >= last_contact_ms + LEADER_CONTACT_VALID_MS;
 }
@@ -203,10 +207,13 @@ static uint64_t term_at(const struct myco_raft_log *log, uint64_t index)
     return index == log->applied ? log->applied_term : 0;
 }
 
-/* Returns the time since the last known contact with the leader, direct or via the upstream. */
+/* Returns the time since the last known contact with the leader, direct or via the upstream. If the
+ * disk blocks this node, only the contact that its subtree knows counts, so that others accept it. */
 static uint32_t leader_contact_age_ms(const struct myco_raft_log *log)
 {
-    uint64_t contact_ms = max_u64(log->tail.leader_contact_ms, log->leader_contact_ms);
+    uint64_t direct_ms = myco__tail_is_blocked_by_disk(log) ? log->tail.announced_contact_ms
+                                                            : log->leader_contact_ms;
+    uint64_t contact_ms = max_u64(log->tail.leader_contact_ms, direct_ms);
     uint64_t age_ms = saturating_sub(myco__raft_now_ms(log), contact_ms);
     return contact_ms == 0 || age_ms > UINT32_MAX ? UINT32_MAX : (uint32_t)age_ms;
 }

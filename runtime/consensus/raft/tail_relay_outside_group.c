@@ -14,11 +14,11 @@
 #define CONTACT_MARGIN_MS         100
 #define SNAPSHOT_RETAIN_MS        2000 /* How long a snapshot is kept after its last chunk request. */
 
-/* Returns whether this node gets the log through Raft, and not through a neighbour. */
+/* Returns whether this node hears from the leader through Raft, and can store its entries. */
 static bool has_direct_leader_contact(const struct myco_raft_log *log)
 {
     return myco__tail_is_raft_server(log) && myco__tail_has_leader_contact(log) &&
-           !myco__tail_cannot_store(log);
+           !myco__tail_is_blocked_by_disk(log);
 }
 
 uint8_t myco__tail_hops_to_leader(const struct myco_raft_log *log)
@@ -64,6 +64,8 @@ static void fill_tail_header(struct myco_raft_log *log, struct myco__tail_messag
     uint64_t leader_contact_ms =
         has_direct_contact ? log->leader_contact_ms : log->tail.leader_contact_ms;
     msg->term = has_direct_contact ? myco_raft_log_term(log) : log->tail.term;
+    if (has_direct_contact)
+        log->tail.announced_contact_ms = msg->leader_hops ? leader_contact_ms : now_ms;
     if (msg->leader_hops != 0)
         msg->age_ms = (uint32_t)(now_ms > leader_contact_ms ? now_ms - leader_contact_ms : 0);
 }

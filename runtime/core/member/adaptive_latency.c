@@ -317,7 +317,7 @@ static void open_latency(struct myco_core *core)
     core->latency->has_adaptive_op_timeout = !core->options.timeout_ms;
     core->timeout_ms = core->options.timeout_ms ? core->options.timeout_ms : TIMEOUT_MS;
     core->env->latency = core->env->voter_latency = (struct myco_latency){0};
-    core->env->is_disk_hung = false;
+    core->env->is_disk_hung = core->env->is_sync_overdue = false;
     core_clock_open(core);
     core_disk_health_open(core);
 }

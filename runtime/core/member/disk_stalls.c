@@ -147,7 +147,8 @@ void core_disk_health_tick(struct myco_core *core)
     health->sync_count = latency.sync_count;
     health->fsync_us = median_sync_us(&latency);
     health->waiting_ms = latency.waiting_ms;
-    if (core_disk_is_hung(core)) health->last_hung_at_ms = now_ms;
+    core->env->is_sync_overdue = core_disk_is_hung(core);
+    if (core->env->is_sync_overdue) health->last_hung_at_ms = now_ms;
     bool is_hung = health->last_hung_at_ms && now_ms < health->last_hung_at_ms + RECOVERED_AFTER_MS;
     health->is_stalled = is_hung || latency.waiting_ms >= DISK_STALLED_AFTER_MS;
     if (is_hung != core->env->is_disk_hung) {

@@ -195,12 +195,40 @@ static void hung_voter_without_upstream(void)
     struct server *voter = &world.servers[world_leader(&world) == &world.servers[0]];
     voter->env.is_disk_hung = true;
     myco_raft_log_tail_status(voter->log, &tail);
+    is_int(tail.leader_hops, 1, "a voter whose disk hung a moment ago offers the log");
+    voter->env.is_sync_overdue = true;
+    myco_raft_log_tail_status(voter->log, &tail);
     is_int(tail.leader_hops, MYCO__TAIL_HOPS_DISCONNECTED,
         "a voter whose disk hangs does not offer the log until it has an upstream");
     world_run(&world, 10000);
     myco_raft_log_tail_status(voter->log, &tail);
     ok(tail.leader_hops < MYCO__TAIL_LEADER_HOPS_MAX, "it offers the log again once it has one");
     ok(same(&world, 5), "all nodes follow the log");
+    world_free(&world);
+}
+
+/* The other nodes form a chain from the leader, and only its end has room for the voter. */
+static void hung_voter_tails_distant_node(void)
+{
+    struct world world;
+    struct myco__tail_message request = {.kind = MYCO__TAIL_SUBSCRIBE, .age_ms = UINT32_MAX};
+    begin(&world, 7);
+    struct server *leader = world_leader(&world), *last = &world.servers[ALL - 1];
+    size_t leader_index = (size_t)(leader - world.servers), voter_index = leader_index == 0;
+    struct server *voter = &world.servers[voter_index];
+    for (size_t i = VOTERS; i < ALL; i++)
+        for (size_t j = 0; j < i; j++)
+            part(&world, i, j, j != (i == VOTERS ? leader_index : i - 1));
+    part(&world, voter_index, VOTERS - leader_index - voter_index, true);
+    world_run(&world, 30000);
+    ok(same(&world, 5), "five nodes tail the log in a chain");
+    for (uint64_t absent_id = 101; absent_id <= 104; absent_id++)
+        myco__tail_on_subscribe_request(leader->log, absent_id, &request);
+    voter->env.is_disk_hung = voter->env.is_sync_overdue = true;
+    part(&world, voter_index, ALL - 1, false);
+    world_run(&world, 60000);
+    ok(myco__tail_has_upstream(voter->log) && voter->log->tail.upstream_id == last->id,
+        "a voter whose disk hangs tails a node that is five hops from the leader");
     world_free(&world);
 }
 
@@ -235,6 +263,7 @@ int main(void)
     subscribes_during_config_change();
     stops_at_conflict();
     hung_voter_without_upstream();
+    hung_voter_tails_distant_node();
     for (uint64_t seed = 1; seed <= 5; seed++) survives(seed);
     return plan_done();
 }

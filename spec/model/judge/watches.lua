@@ -91,13 +91,25 @@ local function is_deleted(model, septum, instant)
   return model:find("septum_delete", function(call) return call.args.name == septum and call.start < instant end)
 end
 
+-- Until a watch is ready, it has no position that its token could name.
+local function has_early_token(model, watch)
+  local ready = math.huge
+  for _, event in ipairs(watch.events) do
+    if event.kind == "ready" then ready = math.min(ready, event.index) end
+  end
+  return model:find("watch_token", function(call)
+    return tonumber(call.args.handle) == watch.id and call.start < ready
+  end)
+end
+
 -- Returns the instant from which the watch must see all changes, or nil if it has reported a gap or has ended.
 local function watch_start(model, watch)
   local start
   for _, event in ipairs(watch.events) do
     if event.kind == "ready" then
       local previous <const> = event.resumed and model.history.by_id[tonumber(watch.args.resume)]
-      start = math.min(event.index, previous and model:closed(previous) or event.index)
+      local continues <const> = previous and not has_early_token(model, previous)
+      start = math.min(event.index, continues and model:closed(previous) or event.index)
     elseif not event.key and event.index < model:closing(watch) then
       if event.kind == "end" and is_deleted(model, watch.args.septum, event.index) then return start end
       -- A resumed watch can find that its token is too old, since a new replica has no earlier changes.

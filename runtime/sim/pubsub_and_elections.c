@@ -156,21 +156,32 @@ void sim_pubsub_publish_final(struct sim_world *world)
     }
 }
 
+static uint64_t publisher_on(const struct sim_world *world, unsigned host)
+{
+    return (uint64_t)host << 32 | world->nodes[host].start_count;
+}
+
+/* With small limits, other traffic can fill a send queue, so a final message can be a gap too. */
+static bool has_final_messages(const struct sim_world *world, const struct subscriber *subscriber)
+{
+    uint64_t lacking_count = 0;
+    for (unsigned sender = 0; sender < world->options.nodes; sender++)
+        lacking_count +=
+            world->events->final_sent[sender] - myco_map_get_u64(&subscriber->last_numbers,
+                                                    myco_hash_mix(publisher_on(world, sender), 1));
+    return (!lacking_count || sim_has_feature(world, SIM_SMALL_LIMITS)) &&
+           subscriber->reported_gaps >= subscriber->missed_count + lacking_count;
+}
+
 bool sim_pubsub_all_received(struct sim_world *world)
 {
     struct sim_pubsub_election_workload *workload = world->events;
-    for (unsigned sender = 0; sender < world->options.nodes; sender++) {
-        uint64_t publisher = (uint64_t)sender << 32 | world->nodes[sender].start_count;
-        for (unsigned receiver = 0; receiver < world->options.nodes; receiver++) {
-            uint64_t last_number = myco_map_get_u64(
-                &workload->subscribers[receiver].last_numbers, myco_hash_mix(publisher, 1));
-            if (last_number != workload->final_sent[sender]) return false;
-            if (workload->subscribers[receiver].reported_gaps <
-                workload->subscribers[receiver].missed_count)
-                return false;
-        }
-        uint64_t key = myco_hash_mix(myco_hash_mix(publisher, 2), workload->final_sent[sender]);
-        if (!myco_map_get(&workload->group_received, key)) return false;
+    for (unsigned host = 0; host < world->options.nodes; host++) {
+        uint64_t key =
+            myco_hash_mix(myco_hash_mix(publisher_on(world, host), 2), workload->final_sent[host]);
+        if (!has_final_messages(world, &workload->subscribers[host]) ||
+            !myco_map_get(&workload->group_received, key))
+            return false;
     }
     return true;
 }

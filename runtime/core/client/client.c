@@ -263,35 +263,6 @@ void core_ops_expire(struct myco_core *core)
     }
 }
 
-struct core_request core_op_request(const struct core_op *op)
-{
-    struct core_request request = {
-        .id = op->request_id, .septum = op->septum, .shard = op->shard, .write_id = op->write_id};
-    if (op->is_settling) {
-        request.kind = MYCO_REQUEST_SETTLE;
-        request.fields.settle.wants_result = !op->marks;
-        return request;
-    }
-    request.kind = op->kind;
-    request.key = myco_buf_unchecked_slice(&op->key);
-    request.value = myco_buf_unchecked_slice(&op->value);
-    request.fields = op->fields;
-    request.has_orders = core_op_has_trait(op, CORE_KIND_HAS_ORDERS);
-    request.orders = myco_buf_unchecked_slice(&op->orders);
-    request.fence = op->fence;
-    request.follows_unsettled = op->follows_unsettled;
-    if (core_op_has_trait(op, CORE_KIND_TAG_IN_FIRST)) request.fields.wire.first = op->name_tag;
-    if (core_op_has_trait(op, CORE_KIND_TAG_IN_THIRD)) request.fields.wire.third = op->name_tag;
-    return request;
-}
-
-void core_op_write_request(const struct core_op *op, struct myco_buf *out)
-{
-    struct core_request request = core_op_request(op);
-    core_request_write(out, &request);
-    out->failed |= !op->is_settling && (op->key.failed || op->value.failed || op->orders.failed);
-}
-
 static void send_to_primary(struct core_op *op, uint64_t primary)
 {
     struct myco_core *core = op->core;

@@ -1,6 +1,7 @@
-/* The functions with which other components describe the request of an operation. */
+/* The request of an operation: how other components describe it, and how it is encoded. */
 #include "core/client/cache_request_builders.h"
 #include "core/client/client.h"
+#include "core/client/client_internal.h"
 #include "core/serve/name_binding.h"
 #include "platform/bytes.h"
 
@@ -61,4 +62,33 @@ void core_invalidate_cached_key(struct myco_core *core, uint64_t septum, struct 
         core_backing_params(CORE_BACKING_INVALIDATE, septum, core_reference_tag(septum));
     myco_buf_bytes(&params.key, key.data, key.size);
     core_op_start(core_op_create(core, &params, timeout_ms, cb, data));
+}
+
+struct core_request core_op_request(const struct core_op *op)
+{
+    struct core_request request = {
+        .id = op->request_id, .septum = op->septum, .shard = op->shard, .write_id = op->write_id};
+    if (op->is_settling) {
+        request.kind = MYCO_REQUEST_SETTLE;
+        request.fields.settle.wants_result = !op->marks;
+        return request;
+    }
+    request.kind = op->kind;
+    request.key = myco_buf_unchecked_slice(&op->key);
+    request.value = myco_buf_unchecked_slice(&op->value);
+    request.fields = op->fields;
+    request.has_orders = core_op_has_trait(op, CORE_KIND_HAS_ORDERS);
+    request.orders = myco_buf_unchecked_slice(&op->orders);
+    request.fence = op->fence;
+    request.follows_unsettled = op->follows_unsettled;
+    if (core_op_has_trait(op, CORE_KIND_TAG_IN_FIRST)) request.fields.wire.first = op->name_tag;
+    if (core_op_has_trait(op, CORE_KIND_TAG_IN_THIRD)) request.fields.wire.third = op->name_tag;
+    return request;
+}
+
+void core_op_write_request(const struct core_op *op, struct myco_buf *out)
+{
+    struct core_request request = core_op_request(op);
+    core_request_write(out, &request);
+    out->failed |= !op->is_settling && (op->key.failed || op->value.failed || op->orders.failed);
 }

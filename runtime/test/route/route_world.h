@@ -336,3 +336,11 @@ static inline uint64_t relayed(const struct world *world)
     }
     return messages;
 }
+
+static inline void settle(struct world *world)
+{
+    for (int i = 0; i < 30; i++) {
+        gossip(world);
+        myco_sim_run_for(world->sim, 100);
+    }
+}

@@ -28,6 +28,9 @@ int main(void)
     struct myco__watchdog_entry inherited = {0};
     int status;
     if (myco__watchdog_add(&inherited)) bail_out("cannot start the watchdog");
+    /* A thread that is still starting can hold a lock of AddressSanitizer's allocator, which the
+     * child would inherit. The watchdog allocates nothing once it runs. */
+    ok(is_endless_loop_interrupted(), "the parent's loop is interrupted");
     pid_t child = fork();
     if (child == 0) {
         alarm(30);

@@ -15,16 +15,21 @@
 #define HEADER_SIZE     37
 #define HKDF_PURPOSE    "mycorrizal gossip 1"
 #define REPLAY_WINDOW   256 /* How many of a sender's newest counters are tracked. */
+#define SEQUENCE_BITS   40  /* The counter's bits above these identify a process. */
 
 struct session_key {
     uint64_t key_id; /* The ID of the keyring key that `secret` was derived from, or 0. */
     struct myco_cipher_key secret;
 };
 
+struct sender_id {
+    uint64_t node, generation, process;
+};
+
 /* One sender's state. It keeps two session keys, as datagrams may be in flight at a key change. */
 struct sender_state {
     struct myco_list lru_link; /* In ring->senders_lru, most recent last. */
-    uint64_t id, generation;
+    struct sender_id id;
     uint64_t max_counter;
     uint64_t replay_window[REPLAY_WINDOW / 64]; /* A ring of bits: which counters were received. */
     struct session_key session_keys[2];
@@ -38,27 +43,34 @@ struct ring_key {
 };
 
 struct myco_keyring {
+    struct myco_env *env;
     struct myco_cipher *cipher; /* Created lazily, because libcrypto needs 3 MB once used. */
     struct ring_key keys[MYCO_KEYRING_KEYS_MAX];
     unsigned key_count;
     struct myco_keyring_mode mode;
     uint64_t send_counter;
-    struct myco_map senders; /* Hash of ID and generation → struct sender_state. */
+    struct myco_map senders; /* Hash of struct sender_id → struct sender_state. */
     struct myco_list senders_lru;
     struct myco_buf plaintext;
 };
 
-struct myco_keyring *myco_keyring_new(void)
+struct myco_keyring *myco_keyring_new(struct myco_env *env)
 {
     struct myco_keyring *ring = myco_alloc(sizeof *ring);
+    ring->env = env;
     myco_list_init(&ring->senders_lru);
     return ring;
+}
+
+static uint64_t hash_sender(struct sender_id id)
+{
+    return myco_hash_mix(myco_hash_mix(id.node, id.generation), id.process);
 }
 
 static void free_sender(struct myco_keyring *ring, struct sender_state *sender)
 {
     myco_list_remove(&sender->lru_link);
-    myco_map_del(&ring->senders, myco_hash_mix(sender->id, sender->generation));
+    myco_map_del(&ring->senders, hash_sender(sender->id));
     myco_wipe(sender, sizeof *sender);
     myco_free(sender);
 }
@@ -141,6 +153,7 @@ int myco_keyring_encrypt(struct myco_keyring *ring, uint64_t id, uint64_t genera
     }
     size_t header_offset = out->size;
     uint8_t nonce[MYCO_CIPHER_NONCE_SIZE];
+    if (!ring->send_counter) ring->send_counter = myco_random_u64(ring->env) >> 1;
     write_nonce(nonce, ++ring->send_counter);
     myco_buf_u32(out, ENCRYPTED_MAGIC);
     myco_buf_u8(out, FORMAT_VERSION);
@@ -179,24 +192,23 @@ static void mark_counter_in_replay_window(struct sender_state *sender, uint64_t 
     sender->replay_window[counter % REPLAY_WINDOW / 64] |= counter_bit(counter);
 }
 
-static struct sender_state *find_sender(struct myco_keyring *ring, uint64_t id, uint64_t generation)
+static struct sender_state *find_sender(struct myco_keyring *ring, struct sender_id id)
 {
-    struct sender_state *sender = myco_map_get(&ring->senders, myco_hash_mix(id, generation));
-    return sender && sender->id == id && sender->generation == generation ? sender : NULL;
+    struct sender_state *sender = myco_map_get(&ring->senders, hash_sender(id));
+    return sender && memcmp(&sender->id, &id, sizeof id) == 0 ? sender : NULL;
 }
 
 /* Call this only after authentication, so that unauthenticated senders cannot consume memory. */
-static struct sender_state *add_sender(struct myco_keyring *ring, uint64_t id, uint64_t generation)
+static struct sender_state *add_sender(struct myco_keyring *ring, struct sender_id id)
 {
-    struct sender_state *colliding = myco_map_get(&ring->senders, myco_hash_mix(id, generation));
+    struct sender_state *colliding = myco_map_get(&ring->senders, hash_sender(id));
     if (colliding) free_sender(ring, colliding);
     if (ring->senders.count >= MYCO_KEYRING_SENDERS_MAX)
         free_sender(ring, MYCO_CONTAINER(ring->senders_lru.next, struct sender_state, lru_link));
     struct sender_state *sender = myco_alloc(sizeof *sender);
     sender->id = id;
-    sender->generation = generation;
     myco_list_init(&sender->lru_link);
-    myco_map_put(&ring->senders, myco_hash_mix(id, generation), sender);
+    myco_map_put(&ring->senders, hash_sender(id), sender);
     return sender;
 }
 
@@ -210,6 +222,11 @@ static const struct session_key *find_session(const struct sender_state *sender,
 struct datagram_header {
     uint64_t key, id, generation, counter;
 };
+
+static struct sender_id sender_of(const struct datagram_header *header)
+{
+    return (struct sender_id){header->id, header->generation, header->counter >> SEQUENCE_BITS};
+}
 
 static bool read_header(struct myco_slice bytes, struct datagram_header *header)
 {
@@ -249,7 +266,7 @@ static bool decrypt_payload(struct myco_keyring *ring, const struct session_key 
 static void record_accepted_datagram(struct myco_keyring *ring, struct sender_state *sender,
     const struct datagram_header *header, const struct session_key *session)
 {
-    if (!sender) sender = add_sender(ring, header->id, header->generation);
+    if (!sender) sender = add_sender(ring, sender_of(header));
     if (!find_session(sender, session->key_id)) {
         sender->session_keys[1] = sender->session_keys[0];
         sender->session_keys[0] = *session;
@@ -263,10 +280,8 @@ static enum myco_decrypt_status verify_and_decrypt(
 {
     struct ring_key *key = read_header(bytes, header) ? find_key(ring, header->key) : NULL;
     if (!key) return MYCO_DECRYPT_BAD_KEY;
-    struct sender_state *sender = find_sender(ring, header->id, header->generation);
-    /* A copy of this node repeats its counters at each start, and must be told of the original. */
-    bool is_copy = header->id == key->own_id && header->generation == key->own_generation;
-    if (sender && !is_copy && is_replay(sender, header->counter)) return MYCO_DECRYPT_REPLAYED;
+    struct sender_state *sender = find_sender(ring, sender_of(header));
+    if (sender && is_replay(sender, header->counter)) return MYCO_DECRYPT_REPLAYED;
     const struct session_key *session = find_session(sender, header->key);
     struct session_key derived;
     if (!session) {

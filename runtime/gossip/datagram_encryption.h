@@ -10,16 +10,19 @@
  *   |               plaintext, but authenticated              |
  *
  * Each process encrypts with its own key, HKDF(ring key, sender | generation), and uses a counter
- * as the nonce. The generation is synced to disk before any networking, so no nonce repeats under
- * one key, unless a process runs on a copy of a data directory.
+ * as the nonce. The generation is synced to disk before any networking, so only processes that run
+ * on copies of one data directory share a key. The counter starts at a random 63-bit number, so
+ * they repeat no nonce either.
  *
  * Against replays, a receiver tracks each sender's highest counter and a window of 256 counters,
- * and drops duplicates and older datagrams. The window is lost in a restart, so a recorded datagram
- * can be accepted once more. Its incarnation numbers are then outdated, and have no effect. */
+ * and drops duplicates and older datagrams. The counter's high bits distinguish the copies of a
+ * sender. The window is lost in a restart, so a recorded datagram can be accepted once more. Its
+ * incarnation numbers are then outdated, and have no effect. */
 #pragma once
 
 #include "base/aes_gcm.h"
 #include "base/buf.h"
+#include "env/env.h"
 
 #define MYCO_KEYRING_KEYS_MAX    8
 #define MYCO_ENCRYPTION_OVERHEAD 53   /* Bytes that encryption adds to a datagram. */
@@ -34,7 +37,7 @@ enum myco_decrypt_status {
 };
 
 struct myco_keyring;
-struct myco_keyring *myco_keyring_new(void); /* An empty ring encrypts nothing. */
+struct myco_keyring *myco_keyring_new(struct myco_env *env); /* An empty ring encrypts nothing. */
 void myco_keyring_free(struct myco_keyring *ring);
 /* Copies in up to MYCO_KEYRING_KEYS_MAX keys, replacing the old ones. Replay detection goes on. */
 void myco_keyring_set(

@@ -17,7 +17,7 @@ describe("if two nodes use copies of one data directory,", function()
 
   setup(function()
     folder = helper.new_folder()
-    -- With encrypted gossip, each start of the copy repeats the datagram counters of the one before.
+    -- With encrypted gossip, the original must not take the datagrams of a restarted copy for replays.
     local key = folder .. "/gossip.key"
     assert.is_true(os.execute(("umask 077 && head -c 32 /dev/urandom | base64 >'%s'"):format(key)))
     node = helper.start_node(folder, "--key", key)

@@ -2,11 +2,27 @@
  * accepted twice (also if it is late, or follows 255 others); one that is accepted with another
  * key; a ring that forgets seen datagrams when its keys change; a repeated nonce; and a sender that
  * can flush the replay state of others by sending much. */
+#include "base/hash.h"
 #include "base/mem.h"
 #include "gossip/datagram_encryption.h"
 #include "tap.h"
 
 #define MANY 300
+
+static uint64_t next_random; /* If it is not 0, it replaces the next random number. */
+
+static void fill_random(struct myco_env *env, void *bytes, size_t size)
+{
+    static uint64_t calls;
+    uint64_t value = next_random ? next_random : myco_hash_mix(1, ++calls);
+    (void)env;
+    if (size != sizeof value) bail_out("the keyring needs more than one random number");
+    memcpy(bytes, &value, size);
+    next_random = 0;
+}
+
+static const struct myco_env_ops ops = {.random = fill_random};
+static struct myco_env env = {.ops = &ops};
 
 static struct myco_cipher_key key_of(uint8_t seed)
 {
@@ -17,7 +33,7 @@ static struct myco_cipher_key key_of(uint8_t seed)
 
 static struct myco_keyring *ring_of(uint8_t first, uint8_t second)
 {
-    struct myco_keyring *ring = myco_keyring_new();
+    struct myco_keyring *ring = myco_keyring_new(&env);
     struct myco_cipher_key keys[2] = {key_of(first), key_of(second)};
     myco_keyring_set(ring, keys, second ? 2 : first ? 1 : 0);
     return ring;
@@ -122,10 +138,63 @@ static void test_gaps(void)
     is_int(wrong, 0, "replays are detected across gaps of any width");
 }
 
+static uint64_t counter_of(const struct myco_buf *datagram)
+{
+    struct myco_reader in = myco_reader(datagram->data + 29, 8);
+    return myco_read_u64(&in);
+}
+
+/* Processes that run on copies of one data directory have the same ID, generation and key. */
+static void test_copied_directory(void)
+{
+    struct myco_keyring *processes[] = {ring_of(1, 0), ring_of(1, 0)}, *receiver = ring_of(1, 0);
+    struct myco_buf sealed[2][MANY];
+    unsigned repeated = 0, accepted = 0, replayed = 0;
+    for (int i = 0; i < MANY; i++)
+        for (int p = 0; p < 2; p++) sealed[p][i] = seal(processes[p], 1, 0);
+    for (int i = 0; i < MANY; i++)
+        for (int j = 0; j < MANY; j++)
+            repeated += counter_of(&sealed[0][i]) == counter_of(&sealed[1][j]);
+    is_int(repeated, 0, "a copy repeats no nonce of the original");
+    for (int i = 0; i < MANY; i++)
+        for (int p = 0; p < 2; p++) accepted += feed(receiver, &sealed[p][i]) == MYCO_DECRYPT_OK;
+    is_int(accepted, 2 * MANY, "neither process makes the other's datagrams look like replays");
+    for (int p = 0; p < 2; p++) {
+        for (int i = 0; i < MANY; i++) {
+            replayed += feed(receiver, &sealed[p][i]) == MYCO_DECRYPT_REPLAYED;
+            myco_buf_free(&sealed[p][i]);
+        }
+    }
+    is_int(replayed, 2 * MANY, "replays of both processes are rejected");
+    for (int p = 0; p < 2; p++) myco_keyring_free(processes[p]);
+    myco_keyring_free(receiver);
+}
+
+/* The largest first counter is one step away from a carry into all high bits. */
+static void test_carry(void)
+{
+    next_random = UINT64_MAX - 2;
+    struct myco_keyring *sender = ring_of(1, 0), *receiver = ring_of(1, 0);
+    struct myco_buf before = seal(sender, 1, 0), after = seal(sender, 1, 0);
+    ok(counter_of(&before) == INT64_MAX && counter_of(&after) == UINT64_C(1) << 63,
+        "the counter does not wrap around");
+    ok(feed(receiver, &after) == MYCO_DECRYPT_OK && feed(receiver, &before) == MYCO_DECRYPT_OK,
+        "datagrams on both sides of a carry are accepted");
+    ok(feed(receiver, &after) == MYCO_DECRYPT_REPLAYED &&
+            feed(receiver, &before) == MYCO_DECRYPT_REPLAYED,
+        "their replays are rejected");
+    myco_buf_free(&before);
+    myco_buf_free(&after);
+    myco_keyring_free(sender);
+    myco_keyring_free(receiver);
+}
+
 int main(void)
 {
     test_keys();
     test_replay();
     test_gaps();
+    test_copied_directory();
+    test_carry();
     return plan_done();
 }

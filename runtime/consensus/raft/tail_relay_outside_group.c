@@ -14,11 +14,18 @@
 #define CONTACT_MARGIN_MS         100
 #define SNAPSHOT_RETAIN_MS        2000 /* How long a snapshot is kept after its last chunk request. */
 
-/* Returns whether this node hears from the leader through Raft, and can store its entries. */
+/* Returns whether this node follows the leader through Raft, and not through a neighbour. */
 static bool has_direct_leader_contact(const struct myco_raft_log *log)
 {
     return myco__tail_is_raft_server(log) && myco__tail_has_leader_contact(log) &&
-           !myco__tail_is_blocked_by_disk(log);
+           !(myco__tail_is_blocked_by_disk(log) && myco__tail_has_upstream(log));
+}
+
+/* A stalled node still relays the entries that it can apply, and changes of the leader. It may get
+ * no further entry, so it accepts no subscription and sends no keep-alive. */
+static bool is_stalled(const struct myco_raft_log *log)
+{
+    return myco__tail_is_blocked_by_disk(log) && !myco__tail_has_upstream(log);
 }
 
 uint8_t myco__tail_hops_to_leader(const struct myco_raft_log *log)
@@ -205,7 +212,7 @@ static bool can_accept_subscriber(
     struct myco_raft_log *log, uint64_t from, const struct myco__tail_message *msg)
 {
     uint8_t distance = myco__tail_hops_to_leader(log);
-    if (distance >= MYCO__TAIL_LEADER_HOPS_MAX) return false;
+    if (distance >= MYCO__TAIL_LEADER_HOPS_MAX || is_stalled(log)) return false;
     if (find_follower(log, from) == NULL && !is_outside_subtree(log, msg->age_ms)) return false;
     if (from == log->tail.upstream_id) return false;
     uint64_t term = msg->index <= log->applied ? term_at(log, msg->index) : 0;
@@ -259,7 +266,7 @@ void myco__tail_server_tick(struct myco_raft_log *log, uint64_t now_ms)
     if (tail->outgoing.bytes.size > 0 && now_ms >= tail->outgoing.used_ms + SNAPSHOT_RETAIN_MS)
         myco_buf_free(&tail->outgoing.bytes);
     bool is_raft_server = myco__tail_hops_to_leader(log) <= 1;
-    if (is_raft_server && tail->follower_count > 0 &&
+    if (is_raft_server && !is_stalled(log) && tail->follower_count > 0 &&
         now_ms + 10 >= tail->last_push_ms + KEEP_ALIVE_MS)
         myco__tail_push_to_followers(log);
 }

@@ -185,25 +185,89 @@ static void stops_at_conflict(void)
     world_free(&world);
 }
 
+static bool accepts_subscriber(struct server *server)
+{
+    struct myco__tail_message request = {.kind = MYCO__TAIL_SUBSCRIBE, .age_ms = UINT32_MAX};
+    unsigned count_before = server->log->tail.follower_count;
+    myco__tail_on_subscribe_request(server->log, 101, &request);
+    bool is_accepted = server->log->tail.follower_count > count_before;
+    myco__tail_remove_follower(server->log, 101);
+    return is_accepted;
+}
+
 /* Otherwise the nodes that tail such a voter would keep it, and receive nothing. */
 static void hung_voter_without_upstream(void)
 {
     struct world world;
-    struct myco_raft_log_tail_status tail;
     begin(&world, 6);
     same(&world, 10);
     struct server *voter = &world.servers[world_leader(&world) == &world.servers[0]];
     voter->env.is_disk_hung = true;
-    myco_raft_log_tail_status(voter->log, &tail);
-    is_int(tail.leader_hops, 1, "a voter whose disk hung a moment ago offers the log");
+    ok(accepts_subscriber(voter), "a voter whose disk hung a moment ago offers the log");
     voter->env.is_sync_overdue = true;
-    myco_raft_log_tail_status(voter->log, &tail);
-    is_int(tail.leader_hops, MYCO__TAIL_HOPS_DISCONNECTED,
+    ok(!accepts_subscriber(voter),
         "a voter whose disk hangs does not offer the log until it has an upstream");
     world_run(&world, 10000);
-    myco_raft_log_tail_status(voter->log, &tail);
-    ok(tail.leader_hops < MYCO__TAIL_LEADER_HOPS_MAX, "it offers the log again once it has one");
+    ok(accepts_subscriber(voter), "it offers the log again once it has one");
     ok(same(&world, 5), "all nodes follow the log");
+    world_free(&world);
+}
+
+/* All other nodes tail one voter, and can reach no other node. Returns that voter. */
+static struct server *begin_with_one_upstream(struct world *world, bool is_leader)
+{
+    begin(world, 9);
+    size_t leader_index = (size_t)(world_await_leader(world, 3000) - world->servers);
+    size_t upstream_index = is_leader ? leader_index : leader_index == 0;
+    for (size_t i = VOTERS; i < ALL; i++)
+        for (size_t j = 0; j < VOTERS; j++) part(world, i, j, j != upstream_index);
+    world_run(world, 30000);
+    if (!same(world, 5)) bail_out("the nodes do not tail the log");
+    return &world->servers[upstream_index];
+}
+
+static bool follows_another_leader(struct world *world, void *data)
+{
+    struct server *server = data, *leader = world_leader(world);
+    return leader && leader != server && myco_raft_log_leader(server->log) == leader->id;
+}
+
+/* Nodes renew their leases with the leader that they know, so they cannot wait for this news. */
+static void hung_leader_announces_successor(void)
+{
+    struct world world;
+    unsigned informed_count = 0;
+    struct server *hung = begin_with_one_upstream(&world, true);
+    struct server *successor = &world.servers[hung == &world.servers[0]];
+    hung->log->tail.is_paused = true; /* It finds no upstream. */
+    hung->env.is_disk_hung = hung->env.is_sync_overdue = true;
+    if (myco_raft_log_transfer_leadership(hung->log, successor->id) ||
+        !world_until(&world, follows_another_leader, hung, 3000))
+        bail_out("the leader does not change");
+    world_run(&world, 50);
+    for (size_t i = VOTERS; i < ALL; i++)
+        informed_count += myco_raft_log_leader(world.servers[i].log) == successor->id;
+    is_int(informed_count, ALL - VOTERS, "a leader whose disk hangs announces its successor");
+    world_free(&world);
+}
+
+static void hung_voter_relays_applied_entries(void)
+{
+    struct world world;
+    unsigned current_count = 0, subscribed_count = 0;
+    struct server *hung = begin_with_one_upstream(&world, false);
+    uint64_t applied_before = hung->log->applied;
+    hung->log->tail.is_paused = true; /* It finds no upstream. */
+    hung->env.is_disk_hung = hung->env.is_sync_overdue = true;
+    world_submit(&world, "tailed");
+    world_run(&world, 200);
+    for (size_t i = VOTERS; i < ALL; i++)
+        current_count += world.servers[i].log->applied > applied_before;
+    is_int(current_count, ALL - VOTERS, "a voter whose disk hangs relays what it can apply");
+    world_run(&world, 10000);
+    for (size_t i = VOTERS; i < ALL; i++)
+        subscribed_count += myco__tail_has_upstream(world.servers[i].log);
+    is_int(subscribed_count, 0, "it loses its subscribers when it has nothing to relay");
     world_free(&world);
 }
 
@@ -263,6 +327,8 @@ int main(void)
     subscribes_during_config_change();
     stops_at_conflict();
     hung_voter_without_upstream();
+    hung_leader_announces_successor();
+    hung_voter_relays_applied_entries();
     hung_voter_tails_distant_node();
     for (uint64_t seed = 1; seed <= 5; seed++) survives(seed);
     return plan_done();

@@ -263,8 +263,8 @@ static void on_duplicate_identity(uint64_t generation, void *data)
     if (generation > core->identity.generation ||
         (!core->joined && myco_identity_write(core->options.disk, &previous)))
         core_mark_journal_incomplete(core);
-    /* Once it has left, it no longer outbids the gossip of the original. */
-    if (!core->joined) myco_swim_leave(core->swim);
+    /* Other members would take its further gossip for that of the original. */
+    if (!core->joined) myco_swim_mute(core->swim);
     core_fail_node_permanently(core, MYCO_EDENIED,
         "another process is running with this node's identity, because the data directory was "
         "copied. If this directory was restored from an older copy, move it away to join as a new "
@@ -279,6 +279,10 @@ static void on_datagram(const struct myco_addr *from, struct myco_slice bytes, v
 
 static void start_gossip(struct myco_core *core)
 {
+    /* Any feature of release 0.5.0 shows that no older member remains. */
+    if (myco_keyring_key_count(core->keyring) &&
+        myco_state_feature(core->state, MYCO_FEATURE_GROUP_TAKEOVER))
+        myco_keyring_randomize_counter(core->keyring, myco_random_u64(core->env));
     struct myco_swim_options options = {.cluster_hash = core->identity.cluster_name_hash,
         .id = core->identity.id,
         .generation = core->identity.generation,

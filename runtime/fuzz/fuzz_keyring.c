@@ -7,18 +7,9 @@
 
 #include "gossip/datagram_encryption.h"
 
-static void fill_random(struct myco_env *env, void *bytes, size_t size)
-{
-    (void)env;
-    memset(bytes, 0x5a, size);
-}
-
-static const struct myco_env_ops ops = {.random = fill_random};
-static struct myco_env env = {.ops = &ops};
-
 static struct myco_keyring *ring_of(uint8_t seed)
 {
-    struct myco_keyring *ring = myco_keyring_new(&env);
+    struct myco_keyring *ring = myco_keyring_new();
     struct myco_cipher_key keys[2];
     memset(&keys[0], seed, sizeof keys[0]);
     memset(&keys[1], 99, sizeof keys[1]);

@@ -92,11 +92,12 @@ void myco__begin_datagram(struct myco_swim *swim)
     myco_buf_u64(buf, swim->self.pub.generation);
 }
 
-/* Gets the finished datagram, encrypted if there is a key. Returns false if memory ran out. */
+/* Gets the finished datagram, encrypted if there is a key. Returns false if memory ran out, or if
+ * this node is muted. */
 static bool finish_datagram(struct myco_swim *swim, uint64_t key, struct myco_slice *bytes)
 {
     *bytes = myco_buf_unchecked_slice(&swim->out);
-    if (swim->out.failed) {
+    if (swim->out.failed || swim->is_muted) {
         swim->out.failed = false;
         return false;
     }

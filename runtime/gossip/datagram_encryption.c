@@ -43,7 +43,6 @@ struct ring_key {
 };
 
 struct myco_keyring {
-    struct myco_env *env;
     struct myco_cipher *cipher; /* Created lazily, because libcrypto needs 3 MB once used. */
     struct ring_key keys[MYCO_KEYRING_KEYS_MAX];
     unsigned key_count;
@@ -54,10 +53,9 @@ struct myco_keyring {
     struct myco_buf plaintext;
 };
 
-struct myco_keyring *myco_keyring_new(struct myco_env *env)
+struct myco_keyring *myco_keyring_new(void)
 {
     struct myco_keyring *ring = myco_alloc(sizeof *ring);
-    ring->env = env;
     myco_list_init(&ring->senders_lru);
     return ring;
 }
@@ -99,6 +97,12 @@ void myco_keyring_set(struct myco_keyring *ring, const struct myco_cipher_key *k
         ring->keys[i].id = myco_key_fingerprint(&key_copies[i]);
     }
     myco_wipe(key_copies, sizeof key_copies);
+}
+
+void myco_keyring_randomize_counter(struct myco_keyring *ring, uint64_t random)
+{
+    MYCO_ASSERT(ring->send_counter == 0);
+    ring->send_counter = random >> 1;
 }
 
 unsigned myco_keyring_key_count(const struct myco_keyring *ring)
@@ -153,7 +157,6 @@ int myco_keyring_encrypt(struct myco_keyring *ring, uint64_t id, uint64_t genera
     }
     size_t header_offset = out->size;
     uint8_t nonce[MYCO_CIPHER_NONCE_SIZE];
-    if (!ring->send_counter) ring->send_counter = myco_random_u64(ring->env) >> 1;
     write_nonce(nonce, ++ring->send_counter);
     myco_buf_u32(out, ENCRYPTED_MAGIC);
     myco_buf_u8(out, FORMAT_VERSION);
@@ -281,7 +284,9 @@ static enum myco_decrypt_status verify_and_decrypt(
     struct ring_key *key = read_header(bytes, header) ? find_key(ring, header->key) : NULL;
     if (!key) return MYCO_DECRYPT_BAD_KEY;
     struct sender_state *sender = find_sender(ring, sender_of(header));
-    if (sender && is_replay(sender, header->counter)) return MYCO_DECRYPT_REPLAYED;
+    /* A restarted copy of this node may repeat its counters, and must be told of the original. */
+    bool is_copy = header->id == key->own_id && header->generation == key->own_generation;
+    if (sender && !is_copy && is_replay(sender, header->counter)) return MYCO_DECRYPT_REPLAYED;
     const struct session_key *session = find_session(sender, header->key);
     struct session_key derived;
     if (!session) {

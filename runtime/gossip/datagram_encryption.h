@@ -11,8 +11,7 @@
  *
  * Each process encrypts with its own key, HKDF(ring key, sender | generation), and uses a counter
  * as the nonce. The generation is synced to disk before any networking, so only processes that run
- * on copies of one data directory share a key. The counter starts at a random 63-bit number, so
- * they repeat no nonce either.
+ * on copies of one data directory share a key. With random counters, they repeat no nonce either.
  *
  * Against replays, a receiver tracks each sender's highest counter and a window of 256 counters,
  * and drops duplicates and older datagrams. The counter's high bits distinguish the copies of a
@@ -22,7 +21,6 @@
 
 #include "base/aes_gcm.h"
 #include "base/buf.h"
-#include "env/env.h"
 
 #define MYCO_KEYRING_KEYS_MAX    8
 #define MYCO_ENCRYPTION_OVERHEAD 53   /* Bytes that encryption adds to a datagram. */
@@ -37,11 +35,14 @@ enum myco_decrypt_status {
 };
 
 struct myco_keyring;
-struct myco_keyring *myco_keyring_new(struct myco_env *env); /* An empty ring encrypts nothing. */
+struct myco_keyring *myco_keyring_new(void); /* An empty ring encrypts nothing. */
 void myco_keyring_free(struct myco_keyring *ring);
 /* Copies in up to MYCO_KEYRING_KEYS_MAX keys, replacing the old ones. Replay detection goes on. */
 void myco_keyring_set(
     struct myco_keyring *ring, const struct myco_cipher_key *keys, unsigned count);
+/* Starts the counter at 63 random bits instead of 0. Call it before the first datagram, and only if
+ * no receiver runs 0.4.0 or older, which would drop the datagrams of a copy with lower counters. */
+void myco_keyring_randomize_counter(struct myco_keyring *ring, uint64_t random);
 unsigned myco_keyring_key_count(const struct myco_keyring *ring);
 const struct myco_cipher_key *myco_keyring_key(const struct myco_keyring *ring, unsigned index);
 

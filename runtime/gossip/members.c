@@ -327,8 +327,8 @@ static void merge_own_record(struct myco_swim *swim, const struct myco__member_u
         report_duplicate_id(swim, record->generation);
         return;
     }
-    (void)myco__members_detect_duplicate(swim, record); /* The owner may leave in response. */
     if (self->state == MYCO_MEMBER_LEFT) return;
+    (void)myco__members_detect_duplicate(swim, record); /* The owner decides who stops. */
     bool is_same_generation = record->generation == self->generation;
     if (is_same_generation && record->incarnation >= self->incarnation &&
         (record->state != MYCO_MEMBER_ALIVE || record->incarnation > self->incarnation)) {

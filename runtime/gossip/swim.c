@@ -484,6 +484,11 @@ void myco_swim_leave(struct myco_swim *swim)
     myco__swim_schedule_timer(swim);
 }
 
+void myco_swim_mute(struct myco_swim *swim)
+{
+    swim->is_muted = true;
+}
+
 const struct myco_member *myco_swim_get(const struct myco_swim *swim, uint64_t id)
 {
     if (id == swim->self.pub.id) return &swim->self.pub;

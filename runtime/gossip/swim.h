@@ -122,6 +122,7 @@ void myco_swim_report_address_taken_over(struct myco_swim *swim, uint64_t id);
 void myco_swim_announce_metadata(struct myco_swim *swim);
 /* Announces several times that this node is leaving. Afterwards it only responds to datagrams. */
 void myco_swim_leave(struct myco_swim *swim);
+void myco_swim_mute(struct myco_swim *swim); /* Permanently stops sending, without announcing it. */
 /* Returns the member, or NULL. The result is valid until the next call of a SWIM function. */
 const struct myco_member *myco_swim_get(const struct myco_swim *swim, uint64_t id);
 /* Copies up to `max` IDs of the nodes known to suspect the member, and returns their number. */

@@ -110,7 +110,7 @@ struct myco_swim {
     struct myco_env *env;
     struct myco_swim_events events;
     uint64_t cluster_hash;
-    bool is_ticked_externally;
+    bool is_ticked_externally, is_muted;
     uint64_t forget_ms;
 
     struct myco__member self;

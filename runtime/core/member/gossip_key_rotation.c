@@ -187,7 +187,7 @@ int core_keys_open(struct myco_core *core, struct myco_err *err)
 {
     struct core_gossip_keys *keys = myco_alloc(sizeof *keys);
     core->member->keys = keys;
-    core->keyring = myco_keyring_new(core->env);
+    core->keyring = myco_keyring_new();
     if (!core->options.gossip_key_count) return 0;
     int rc = load_key_file(core, &keys->saved_keys, err);
     if (rc) return rc;

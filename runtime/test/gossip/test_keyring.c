@@ -9,21 +9,6 @@
 
 #define MANY 300
 
-static uint64_t next_random; /* If it is not 0, it replaces the next random number. */
-
-static void fill_random(struct myco_env *env, void *bytes, size_t size)
-{
-    static uint64_t calls;
-    uint64_t value = next_random ? next_random : myco_hash_mix(1, ++calls);
-    (void)env;
-    if (size != sizeof value) bail_out("the keyring needs more than one random number");
-    memcpy(bytes, &value, size);
-    next_random = 0;
-}
-
-static const struct myco_env_ops ops = {.random = fill_random};
-static struct myco_env env = {.ops = &ops};
-
 static struct myco_cipher_key key_of(uint8_t seed)
 {
     struct myco_cipher_key key;
@@ -33,7 +18,7 @@ static struct myco_cipher_key key_of(uint8_t seed)
 
 static struct myco_keyring *ring_of(uint8_t first, uint8_t second)
 {
-    struct myco_keyring *ring = myco_keyring_new(&env);
+    struct myco_keyring *ring = myco_keyring_new();
     struct myco_cipher_key keys[2] = {key_of(first), key_of(second)};
     myco_keyring_set(ring, keys, second ? 2 : first ? 1 : 0);
     return ring;
@@ -150,6 +135,8 @@ static void test_copied_directory(void)
     struct myco_keyring *processes[] = {ring_of(1, 0), ring_of(1, 0)}, *receiver = ring_of(1, 0);
     struct myco_buf sealed[2][MANY];
     unsigned repeated = 0, accepted = 0, replayed = 0;
+    for (unsigned p = 0; p < 2; p++)
+        myco_keyring_randomize_counter(processes[p], myco_hash_mix(1, p));
     for (int i = 0; i < MANY; i++)
         for (int p = 0; p < 2; p++) sealed[p][i] = seal(processes[p], 1, 0);
     for (int i = 0; i < MANY; i++)
@@ -173,8 +160,8 @@ static void test_copied_directory(void)
 /* The largest first counter is one step away from a carry into all high bits. */
 static void test_carry(void)
 {
-    next_random = UINT64_MAX - 2;
     struct myco_keyring *sender = ring_of(1, 0), *receiver = ring_of(1, 0);
+    myco_keyring_randomize_counter(sender, UINT64_MAX - 2);
     struct myco_buf before = seal(sender, 1, 0), after = seal(sender, 1, 0);
     ok(counter_of(&before) == INT64_MAX && counter_of(&after) == UINT64_C(1) << 63,
         "the counter does not wrap around");
@@ -189,6 +176,19 @@ static void test_carry(void)
     myco_keyring_free(receiver);
 }
 
+/* Without random counters, each start of a copy repeats those of the one before. */
+static void test_restarted_copy(void)
+{
+    struct myco_keyring *original = ring_of(1, 0), *copy = ring_of(1, 0);
+    struct myco_buf own = seal(original, 1, 0), copied = seal(copy, 1, 0);
+    ok(feed(original, &copied) == MYCO_DECRYPT_OK && feed(original, &copied) == MYCO_DECRYPT_OK,
+        "the original receives the datagrams of a restarted copy");
+    myco_buf_free(&own);
+    myco_buf_free(&copied);
+    myco_keyring_free(original);
+    myco_keyring_free(copy);
+}
+
 int main(void)
 {
     test_keys();
@@ -196,5 +196,6 @@ int main(void)
     test_gaps();
     test_copied_directory();
     test_carry();
+    test_restarted_copy();
     return plan_done();
 }

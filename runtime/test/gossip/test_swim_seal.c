@@ -33,7 +33,7 @@ static struct world *sealed_world(uint64_t seed, unsigned count)
 {
     struct world *world = world_new(seed, count);
     for (unsigned i = 0; i < count; i++) {
-        world->nodes[i].keyring = rings[i] = myco_keyring_new(myco_sim_env(world->sim, i));
+        world->nodes[i].keyring = rings[i] = myco_keyring_new();
         set_ring(i, "a");
     }
     return world;

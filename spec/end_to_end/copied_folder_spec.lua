@@ -1,27 +1,37 @@
--- A machine is cloned together with its data directory. Would catch: a clone that hangs without a message, or that
--- displaces the original node or repeats its nonces.
+-- A machine is cloned together with its data directory. Would catch: a clone that hangs without a message, that
+-- displaces the original node, or that repeats its nonces.
 
+local clusters = require "spec.support.cluster"
 local helper = require "spec.support.helper"
 local task = require "mycorrizal.task"
 local udp = require "mycorrizal.io.udp"
 
 describe("if two nodes use copies of one data directory,", function()
-  local folder, node, copy
+  local cluster, keys, process
 
-  local function start(name, seed)
-    return helper.spawn({
-      helper.build .. "/bin/mycorrizal", "run", "--name", name, "--cluster", "shop", "--admin", "127.0.0.1:0",
-      "--listen", "127.0.0.1:0", "--join", seed, "--data", ("%s/%s.myco"):format(folder, name),
-      "--key", folder .. "/gossip.key",
-    }, { log = ("%s/%s.log"):format(folder, name) })
+  local function copy_directory(from, to)
+    assert.is_true(os.execute(("cd '%s' && cp -a %s.myco %s.myco"):format(cluster.folder, from, to)))
   end
 
-  local function start_copy(seed) copy = start("api-2", seed or node.listen) end
+  local function start(name, seed)
+    process = helper.spawn({
+      helper.build .. "/bin/mycorrizal", "run", "--name", name, "--cluster", "shop", "--listen", "127.0.0.1:0",
+      "--join", seed, "--data", ("%s/%s.myco"):format(cluster.folder, name), "--key", keys .. "/gossip.key",
+    }, { log = ("%s/%s.log"):format(cluster.folder, name) })
+  end
+
+  local function assert_copy_is_rejected(seed)
+    start("copy", cluster.nodes[seed].listen)
+    assert.not_equal(0, assert(task.deadline(60, function() return process:wait_end() end)))
+    assert.equal("", process.out)
+    assert.matches("the data directory was copied", helper.read(cluster.folder .. "/copy.log"), 1, true)
+    assert.equal("apples", cluster:pulse("a", "get", "carts", "u:7").out)
+  end
 
   -- Returns the generation and the counter of the first datagram that a node sends.
   local function first_datagram_of(name)
     local seed = assert(udp.open { bind = "127.0.0.1:0" })
-    local process = start(name, seed.address)
+    start(name, seed.address)
     local datagram = seed:receive(60)
     process:kill("sigkill")
     process:wait_end()
@@ -30,62 +40,41 @@ describe("if two nodes use copies of one data directory,", function()
     return { generation = generation, counter = counter }
   end
 
+  -- The cluster has three voters, because the copy of a single voter could elect itself before any member responds.
   before_each(function()
-    folder = helper.new_folder()
-    -- With encrypted gossip, no node may take the datagrams of a restarted copy for replays.
-    local key = folder .. "/gossip.key"
-    assert.is_true(os.execute(("umask 077 && head -c 32 /dev/urandom | base64 >'%s'"):format(key)))
-    node = helper.start_node(folder, "--key", key)
-    assert.equal(0, helper.pulse(node, { "septum", "create", "carts" }).status)
-    assert.equal(0, helper.pulse(node, { "put", "carts", "u:7", "apples" }).status)
-    assert.equal(0, helper.stop_node(node))
-    for _, name in ipairs { "api-2", "first", "second" } do
-      assert.is_true(os.execute(("cp -a '%s/api-1.myco' '%s/%s.myco'"):format(folder, folder, name)))
-    end
-    node = helper.start_node(folder, "--key", key)
-    start_copy()
+    keys = helper.new_folder()
+    assert.is_true(os.execute(("umask 077 && head -c 32 /dev/urandom | base64 >'%s/gossip.key'"):format(keys)))
+    cluster = clusters.new({ "a", "b", "c" }, { expect = 3, args = { "--key", keys .. "/gossip.key" } })
+    cluster:start { "a", "b", "c" }
+    assert.equal(0, cluster:pulse("a", "septum", "create", "carts").status)
+    assert.equal(0, cluster:pulse("a", "put", "carts", "u:7", "apples").status)
+    assert.equal(0, cluster:stop "a")
+    copy_directory("a", "copy")
   end)
 
   after_each(function()
-    if not copy.status then copy:kill("sigkill") end
-    assert.equal(0, helper.stop_node(node))
-    helper.remove(folder)
+    if process and not process.status then process:kill("sigkill") end
+    cluster:close()
+    helper.remove(keys)
   end)
 
-  it("the node that starts second exits with an error that names the cause, and the first keeps running", function()
-    assert.not_equal(0, assert(task.deadline(15, function() return copy:wait_end() end)))
-    assert.equal("", copy.out)
-    local log <close> = assert(io.open(folder .. "/api-2.log"))
-    assert.matches("the data directory was copied", log:read("a"), 1, true)
-    assert.equal("apples", helper.pulse(node, { "get", "carts", "u:7" }).out)
-  end)
-
-  it("the copy does not displace the original when a service manager restarts it", function()
-    assert(task.deadline(15, function() return copy:wait_end() end))
-    for _ = 1, 3 do
-      start_copy()
-      assert.not_equal(0, assert(task.deadline(15, function() return copy:wait_end() end)))
-      assert.equal("", copy.out)
-    end
-    assert.equal("apples", helper.pulse(node, { "get", "carts", "u:7" }).out)
+  it("the node that starts second exits with an error at each start, and the first keeps running", function()
+    cluster:start { "a" }
+    for _ = 1, 3 do assert_copy_is_rejected "a" end
   end)
 
   it("the copy does not tell other members that the original has left", function()
-    assert(task.deadline(15, function() return copy:wait_end() end))
-    local member = start("api-3", node.listen)
-    finally(function() if not member.status then member:kill("sigkill") end end)
-    local address = helper.wait_until("the second member", 60, function()
-      return member.out:match '"listen":"(.-)"'
-    end)
-    start_copy(address)
-    assert.not_equal(0, assert(task.deadline(15, function() return copy:wait_end() end)))
-    member:kill("sigterm")
-    assert.equal(0, task.deadline(60, function() return member:wait_end() end))
-    assert.not_matches("api-1 left the cluster", helper.read(folder .. "/api-3.log"), 1, true)
+    cluster:start { "a" }
+    helper.wait_until("b to see the restart", 60, function() return cluster:log("b"):find "a joined.-generation 2" end)
+    local size_before = #cluster:log "b"
+    assert_copy_is_rejected "b"
+    assert.not_matches("a left the cluster", cluster:log("b"):sub(size_before), 1, true)
   end)
 
   it("they encrypt their gossip with different nonces", function()
-    local first, second = first_datagram_of "first", first_datagram_of "second"
+    copy_directory("a", "other")
+    for _, name in ipairs { "b", "c" } do cluster:stop(name, "sigkill") end
+    local first, second = first_datagram_of "copy", first_datagram_of "other"
     assert.equal(first.generation, second.generation)
     assert.is_true(math.abs(first.counter - second.counter) > 1000000)
   end)

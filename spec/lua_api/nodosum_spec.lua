@@ -70,6 +70,35 @@ describe("the Nodosum coordination API", function()
     assert.same({ "watch.me", epoch, "given up" }, { seen[#seen].name, seen[#seen].epoch, seen[#seen].reason })
   end)
 
+  it("does not start an observer's handler after the observer was closed", function()
+    local observers, calls = {}, 0
+    for i = 1, 2 do -- Both learn of the leader in the same event-loop iteration.
+      observers[i] = assert(node.nodosum:observe("closing", function(leadership)
+        if leadership.leader ~= "here" then return end
+        calls = calls + 1
+        for _, observer in ipairs(observers) do observer:close() end
+      end))
+    end
+    local _ <close> = assert(node.nodosum:campaign "closing")
+    helper.wait_until("a handler", 20, function() return calls > 0 end)
+    assert(node.nodosum:sync())
+    assert.equal(1, calls)
+  end)
+
+  it("does not tell on_change of a leadership that the candidate has already resigned", function()
+    local election, has_resigned, is_leader = nil, false, false
+    election = assert(node.nodosum:campaign("resigning", {
+      on_gained = function()
+        election:resign()
+        has_resigned = true
+      end,
+      on_change = function(state) is_leader = state.held end,
+    }))
+    helper.wait_until("the resignation", 20, function() return has_resigned end)
+    assert(node.nodosum:sync())
+    assert.is_false(is_leader)
+  end)
+
   it("grants a lock to one holder at a time, in request order, with increasing epochs", function()
     local first = assert(node.nodosum:lock("import"))
     local busy, _, code = node.nodosum:lock("import", { wait = 0 })

@@ -50,11 +50,25 @@ Election.__tostring = function(self) return ("election of %s"):format(self.name)
 
 -- ── Elections ──
 
+-- The resource can be released before the task starts. Then only a candidate's loss of leadership is still reported.
 local function start(resource, handler, state)
-  return handler and util_handler.start(resource, util_handler.notify, resource, handler, state)
+  return handler and util_handler.start(resource, function()
+    if resource.held or state.held == false then util_handler.notify(resource, handler, state) end
+  end)
 end
 
-local step_down
+-- A leader whose work has failed would lead and do nothing. So it withdraws, and is a candidate again after a delay.
+local function step_down(election, delay_ms)
+  core.release(election.held)
+  election.held, election.has_resigned = nil, true
+  election:report_lost()
+  election.stop_timer = loop.after(delay_ms, function()
+    if not core.is_open(election.node.handle) then return end
+    local held <const>, message <const> = election.enter()
+    election.held, election.has_resigned = held, nil
+    if not held then core.report(("%s: cannot become a candidate again: %s"):format(election, message)) end
+  end)
+end
 
 -- Returns the tasks that it has started for on_lost and on_change.
 local function on_state(election, state)
@@ -79,19 +93,6 @@ end
 function Election:report_lost()
   if not self.state.held then return nil end
   return on_state(self, { name = self.name, held = false, epoch = self.state.epoch, leader = "" })
-end
-
--- A leader whose work has failed would lead and do nothing. So it withdraws, and is a candidate again after a delay.
-function step_down(election, delay_ms)
-  core.release(election.held)
-  election.held, election.has_resigned = nil, true
-  election:report_lost()
-  election.stop_timer = loop.after(delay_ms, function()
-    if not core.is_open(election.node.handle) then return end
-    local held <const>, message <const> = election.enter()
-    election.held, election.has_resigned = held, nil
-    if not held then core.report(("%s: cannot become a candidate again: %s"):format(election, message)) end
-  end)
 end
 
 -- Formats { zone = "a" } as "zone=a", sorted by label name.

@@ -246,8 +246,10 @@ describe("the REPL", function()
     helper.remove(folder)
   end)
 
+  -- The trap lets the shell survive Ctrl-C, as an interactive shell does. libedit sends SIGINT to the process group a
+  -- second time, and bash exits if that signal arrives between two of its calls of waitpid().
   local function begin()
-    terminal = terminals.start(tostring(node.pid), (
+    terminal = terminals.start(tostring(node.pid), "trap : INT; " .. (
       "LC_ALL=C.UTF-8 PULSE_HISTORY=%s/history %s/bin/pulse --connect %s; echo left with $?; sleep 60"):format(
         folder, helper.build, node.socket))
     terminal:await("api-1>")

@@ -145,7 +145,10 @@ function Sandbox:start(container)
   })
   while not running.out:find "\n" and running.err == "" do running:wait_event() end
   local pid = assert(tonumber(running.out:match "^pid (%d+)"), running.out .. running.err)
-  host.write(self.directory .. "/exec", ('exec nsenter -t %d --net --mount --pid %s "$@"\n'):format(pid, entry))
+  -- The script is replaced atomically, because an empty one would make `kubectl exec` succeed without running anything.
+  local path = self.directory .. "/exec"
+  host.write(path .. ".new", ('exec nsenter -t %d --net --mount --pid %s "$@"\n'):format(pid, entry))
+  assert(os.rename(path .. ".new", path))
   return running, pid
 end
 

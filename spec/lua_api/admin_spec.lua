@@ -32,6 +32,24 @@ describe("the admin server", function()
     connected:close()
   end)
 
+  it("responds to a request that reaches its time limit while the reply is being sent", function()
+    local other = helper.new_folder()
+    local process = helper.start_node(other)
+    finally(function()
+      helper.stop_node(process)
+      helper.remove(other)
+    end)
+    local connected = assert(client.connect(process.socket))
+    -- The loop starts when the server sets the reply's field `done`.
+    assert(connected:request { op = "eval", code = [[
+      require("mycorrizal.admin.requests").hello = function()
+        return setmetatable({}, { __newindex = function() while true do end end })
+      end]] })
+    local _, message = task.deadline(10, connected.request, connected, { op = "hello", limit = 0.05 })
+    connected:close()
+    assert.equal("the request exceeded its time limit and was cancelled", message)
+  end)
+
   it("does not mistake a TCP client for a Unix socket client if the connection is reset before accept", function()
     local from
     local listener = assert(stream.listen("127.0.0.1:0", function(accepted)

@@ -127,14 +127,15 @@ local function run(connection, request, handler, hold)
       on_feed = function(callback) running.feed = callback end,
     }, request)
   end)
-  running.has_replied = true
-  if not reply then
+  if reply then
+    reply.done = true
+    answer(connection, request.id, reply)
+  else
     fail(connection, request.id, message, code)
     if request.op == "login" then connection.refused = connection.refused + 1 end
-    return connection.refused >= M.STRANGERS.refused_max and close(connection)
+    if connection.refused >= M.STRANGERS.refused_max then close(connection) end
   end
-  reply.done = true
-  answer(connection, request.id, reply)
+  running.has_replied = true -- Not earlier, because the task can be aborted while it sends the reply.
 end
 
 -- Prefer a suggestion, because the place in our own code that noticed the mistake does not help the user.

@@ -3,7 +3,8 @@
  * - In a node's state, each entry from C may hold the event loop for the option `lua_time`.
  *   watchdog.h installs the hook only when an entry is overdue.
  * - A guarded task, such as REPL input, always has the hook. It is suspended when its time slice
- *   ends, as if it had yielded, and is aborted at its deadline.
+ *   ends, as if it had yielded, and is aborted at its deadline. The library's code expects other
+ *   tasks to run only while it waits, so the suspension is postponed until a short call returns.
  *
  * During an abort, the hook runs before every instruction. It raises an error in the user's code,
  * which therefore cannot continue after catching one. The library's code finishes its step and runs
@@ -28,6 +29,8 @@
  * LIBRARY_ERRORS_MAX errors, it is treated like the user's code. */
 #define LIBRARY_STEPS_MAX  200000
 #define LIBRARY_ERRORS_MAX 3
+/* After the end of a time slice, library code may run this many instructions before it is paused. */
+#define STEPS_BEFORE_PAUSE_MAX 5000
 /* A node that shuts down this soon after an abort does not wait out the whole limit again. */
 #define RECENT_ABORT_NS (60 * UINT64_C(1000000000))
 /* Code that gets little CPU time, because the process is starved or the code waits in C functions,
@@ -217,6 +220,14 @@ static const char *check_guard(struct myco__time_limit *limit, bool can_pause, u
     return NULL;
 }
 
+/* Suspending a task inside the scheduler would leave the ready queue half updated. In other library
+ * code, it could separate a check from the wait that follows it, which loses a wake-up. */
+static bool must_postpone_pause(struct myco__time_limit *limit, enum myco__code_kind kind)
+{
+    if (kind != MYCO__CODE_LIBRARY) return kind == MYCO__CODE_SCHEDULER;
+    return ++limit->guard.steps_before_pause < STEPS_BEFORE_PAUSE_MAX;
+}
+
 void myco__on_limit_hook(lua_State *L, lua_Debug *event)
 {
     struct myco__lua_state *state = myco__state_of(L);
@@ -231,8 +242,7 @@ void myco__on_limit_hook(lua_State *L, lua_Debug *event)
         continue_abort(state, L, event);
         return;
     }
-    /* Suspending a task inside the scheduler would leave the ready queue half updated. */
-    bool must_step = can_pause && myco__code_kind(L, event) == MYCO__CODE_SCHEDULER;
+    bool must_step = can_pause && must_postpone_pause(limit, myco__code_kind(L, event));
     int interval = must_step ? 1 : limit->guard.task ? HOOK_INTERVAL_INSTRUCTIONS : 0;
     myco__watchdog_set_hook(&state->watchdog, L, interval);
     if (state->memory.is_check_due) myco__memory_check(state, L, event);
@@ -323,7 +333,7 @@ int myco__lua_set_time_slice(lua_State *L)
     limit->guard.slice_end_ns = now_ns + (uint64_t)(slice_ms * 1e6);
     limit->guard.cpu_deadline_ns =
         myco_thread_cpu_ns() + (uint64_t)(slice_ms * 1e6) + UNYIELDABLE_NS_MAX;
-    limit->guard.overdue_checks = 0;
+    limit->guard.overdue_checks = limit->guard.steps_before_pause = 0;
     if (abort_ms > ABORT_MS_MAX) abort_ms = ABORT_MS_MAX;
     limit->guard.abort_at_ns = now_ns + (uint64_t)(abort_ms > 0 ? abort_ms * 1e6 : 0);
     myco__watchdog_set_hook(&state->watchdog, limit->guard.task,

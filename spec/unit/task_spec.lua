@@ -1,6 +1,7 @@
 local helper = require "spec.support.helper"
 local loop = require "mycorrizal.io.loop"
 local task = require "mycorrizal.task"
+local uv = require "luv"
 
 describe("a Lua task", function()
   it("returns what its function returned, nils included", function()
@@ -301,6 +302,36 @@ describe("a task with a time limit (task.start_guarded)", function()
       suspensions = suspensions + 1
       if frame and frame.what ~= "C" then assert.not_matches("mycorrizal/task.lua", frame.source, 1, true) end
     end
+  end)
+
+  it("is not suspended inside a short call of the library, whose state other tasks change", function()
+    -- The time slice has ended at the first check, after 10,000 instructions. Each round moves it by one instruction.
+    for instructions = 9900, 10000 do
+      local buffer, received = require("mycorrizal.util.byte_reader").new(), ""
+      buffer:put "a"
+      local guarded <const> = task.start_guarded(60, function()
+        loop.defer(buffer.put, buffer, "b")
+        uv.sleep(11)
+        for _ = 1, instructions do end
+        while #received < 2 do received = received .. buffer:read() end
+      end)
+      task.deadline(10, guarded.join, guarded)
+      guarded:cancel()
+      assert.equal("ab", received, instructions)
+    end
+  end)
+
+  it("is suspended inside a long call of the library", function()
+    local pretty_print <const>, list <const> = require "mycorrizal.util.pretty_print", {}
+    for i = 1, 50000 do list[i] = { i } end
+    local was_suspended = false
+    local guarded <const> = task.start_guarded(60, pretty_print.results, table.pack(list))
+    while guarded.status == "running" do
+      task.yield()
+      local frame <const> = debug.getinfo(guarded.co, 0, "S")
+      was_suspended = was_suspended or frame ~= nil and frame.source:find "pretty_print" ~= nil
+    end
+    assert.same({ "done", true }, { guarded.status, was_suspended })
   end)
 
   it("does not break the task scheduler, no matter at which instruction it is aborted", function()

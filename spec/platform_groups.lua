@@ -46,8 +46,7 @@ return {
   {
     name = "windows", minutes = 22,
     about = "The Windows build, and a sample of its tests under Wine",
-    -- Without the preloader, the randomised heap can take an address that Wine needs, and the program does not start.
-    setup = "scripts/setup --ports && scripts/setup --only wine64-preloader",
+    setup = "scripts/setup --ports",
     commands = { { "scripts/ports --short windows", tap = true } },
   },
   {

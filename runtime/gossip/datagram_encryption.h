@@ -12,6 +12,7 @@
  * Each process encrypts with its own key, HKDF(ring key, sender | generation), and uses a counter
  * as the nonce. The generation is synced to disk before any networking, so only processes that run
  * on copies of one data directory share a key. With random counters, they repeat no nonce either.
+ * Copies that were taken before the features of 0.5.0 became active count from the same value.
  *
  * Against replays, a receiver tracks each sender's highest counter and a window of 256 counters,
  * and drops duplicates and older datagrams. The counter's high bits distinguish the copies of a

@@ -23,7 +23,7 @@ local M <const> = {}
 ---@field seconds number?
 ---@field cpu_seconds number? Excludes servers that detach from their parent.
 
-local TIMEOUT <const> = 1200
+local TIMEOUT <const> = os.getenv "TEST_PRESET" == "coverage" and 2400 or 1200 -- Counters make a test slower.
 
 --- The status of a job that did not run because one of its needs failed.
 M.NOT_RUN = -1

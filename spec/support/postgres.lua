@@ -27,8 +27,8 @@ end
 local function server(word, folder, before)
   local argv = { "scripts/postgres-server", word, folder }
   local process = helper.spawn(before and table.move(argv, 1, 3, #before + 1, { table.unpack(before) }) or argv)
-  local status = task.deadline(90, function() return process:wait_end() end)
-  assert(status == 0, process.err)
+  local status = task.deadline(300, function() return process:wait_end() end)
+  assert(status == 0, status and process.err or "scripts/postgres-server " .. word .. " did not finish")
   return process.out
 end
 

@@ -114,8 +114,9 @@ end
 --- task. If it fails, the node gives up the leadership, and waits from 250 ms to a minute to be a candidate again.
 --- When the node loses the leadership, the on_gained task is cancelled, and on_lost(state) runs. This also happens if a
 --- reload closes the campaign, and the script's next start() then waits up to 5 s for on_lost. on_change(state)
---- runs on every change of leader. The callbacks' `state` argument describes the leadership, and you can pass it to
---- other operations as a fencing token. The options `priority` and `labels` are passed to the election policy.
+--- runs when the leader changes, but not for a leadership that this node has already resigned. The callbacks' `state`
+--- argument describes the leadership, and you can pass it to other operations as a fencing token.
+--- The options `priority` and `labels` are passed to the election policy.
 --- Candidates with a higher `priority` are preferred (default: 0). The option `labels` overrides the node's labels for
 --- this election. The option `cooldown` sets how long a node that has lost the leadership waits before it becomes a
 --- candidate again (default: no wait).

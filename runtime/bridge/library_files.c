@@ -35,7 +35,7 @@ enum myco__code_kind myco__code_kind(lua_State *L, lua_Debug *frame)
         return frame->what[0] == 'C' ? MYCO__CODE_LIBRARY : MYCO__CODE_USER;
     const char *path = frame->source + 1;
     if (strstr(path, "mycorrizal/task.lua") || strstr(path, "mycorrizal/util/scheduler.lua") ||
-        strstr(path, "mycorrizal/io/loop.lua"))
+        strstr(path, "mycorrizal/io/loop.lua") || strstr(path, "mycorrizal/util/byte_reader.lua"))
         return MYCO__CODE_SCHEDULER;
     bool is_ours = strncmp(path, "mycorrizal/", strlen("mycorrizal/")) == 0 ||
                    is_in_directory(L, path, OVERRIDE_DIR_KEY) ||

@@ -45,7 +45,8 @@ void myco__state_adopt(lua_State *L, const char *lua_path);
 /* Makes `require` find the library's Lua files (library_files.c). See sandbox/lua_files.h. */
 void myco__register_library(lua_State *L, const char *override);
 const char *myco__library_override_dir(lua_State *L);
-/* Whose code a stack frame runs. C functions count as the library's. */
+/* Whose code a stack frame runs. C functions count as the library's. The scheduler, which is never
+ * interrupted, includes the buffer that wakes the readers of streams. */
 enum myco__code_kind { MYCO__CODE_USER, MYCO__CODE_LIBRARY, MYCO__CODE_SCHEDULER };
 enum myco__code_kind myco__code_kind(lua_State *L, lua_Debug *frame);
 /* Pushes a library Lua file as a function, and leaves temporaries below it. May raise an error. */

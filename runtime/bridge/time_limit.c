@@ -5,6 +5,7 @@
  * - A guarded task, such as REPL input, always has the hook. It is suspended when its time slice
  *   ends, as if it had yielded, and is aborted at its deadline. The library's code expects other
  *   tasks to run only while it waits, so the suspension is postponed until a short call returns.
+ *   A long call is still suspended at an arbitrary instruction, except in the scheduler.
  *
  * During an abort, the hook runs before every instruction. It raises an error in the user's code,
  * which therefore cannot continue after catching one. The library's code finishes its step and runs
@@ -242,6 +243,9 @@ void myco__on_limit_hook(lua_State *L, lua_Debug *event)
         continue_abort(state, L, event);
         return;
     }
+    /* Stepping ends in a callback of C, so the remaining steps could take many more checks. */
+    if (!can_pause && limit->guard.steps_before_pause)
+        limit->guard.steps_before_pause = STEPS_BEFORE_PAUSE_MAX;
     bool must_step = can_pause && must_postpone_pause(limit, myco__code_kind(L, event));
     int interval = must_step ? 1 : limit->guard.task ? HOOK_INTERVAL_INSTRUCTIONS : 0;
     myco__watchdog_set_hook(&state->watchdog, L, interval);

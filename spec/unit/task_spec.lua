@@ -304,34 +304,50 @@ describe("a task with a time limit (task.start_guarded)", function()
     end
   end)
 
-  it("is not suspended inside a short call of the library, whose state other tasks change", function()
-    -- The time slice has ended at the first check, after 10,000 instructions. Each round moves it by one instruction.
-    for instructions = 9900, 10000 do
-      local buffer, received = require("mycorrizal.util.byte_reader").new(), ""
+  local function as_library(source) return assert(load(source, "@mycorrizal/example.lua")) end
+
+  it("is not suspended inside a short call of the library", function()
+    local increment <const> = as_library "local pair = ... pair[1] = pair[1] + 1 pair[2] = pair[2] + 1"
+    local pair, suspensions = { 0, 0 }, 0
+    local guarded <const> = task.start_guarded(60, function() while suspensions < 30 do increment(pair) end end)
+    while guarded.status == "running" do
+      task.yield()
+      suspensions = suspensions + 1
+      assert.equal(pair[1], pair[2])
+    end
+  end)
+
+  it("misses no bytes of a stream, wherever it is suspended in the library", function()
+    local read_all <const> = as_library [[
+      local buffer, instructions, sleep = ...
+      local received = ""
+      sleep(11)
+      for _ = 1, instructions do end
+      while #received < 2 do received = received .. buffer:read() end
+      return received]]
+    for instructions = 14860, 14960 do -- The suspension is due after 15,000 instructions.
+      local buffer <const> = require("mycorrizal.util.byte_reader").new()
       buffer:put "a"
-      local guarded <const> = task.start_guarded(60, function()
-        loop.defer(buffer.put, buffer, "b")
-        uv.sleep(11)
-        for _ = 1, instructions do end
-        while #received < 2 do received = received .. buffer:read() end
-      end)
-      task.deadline(10, guarded.join, guarded)
+      local guarded <const> = task.start_guarded(60, read_all, buffer, instructions, uv.sleep)
+      loop.defer(buffer.put, buffer, "b")
+      local received <const> = task.deadline(10, guarded.join, guarded)
       guarded:cancel()
       assert.equal("ab", received, instructions)
     end
   end)
 
-  it("is suspended inside a long call of the library", function()
-    local pretty_print <const>, list <const> = require "mycorrizal.util.pretty_print", {}
-    for i = 1, 50000 do list[i] = { i } end
-    local was_suspended = false
-    local guarded <const> = task.start_guarded(60, pretty_print.results, table.pack(list))
-    while guarded.status == "running" do
-      task.yield()
-      local frame <const> = debug.getinfo(guarded.co, 0, "S")
-      was_suspended = was_suspended or frame ~= nil and frame.source:find "pretty_print" ~= nil
+  it("is suspended inside a long call of the library, also if most of it runs in callbacks of C", function()
+    for _, work in ipairs { "", "string.gsub(('x'):rep(10), '.', function(c) return c end)" } do
+      local state <const> = { suspensions = 0 }
+      local source <const> = ("local state = ...; while state.suspensions < 5 do %s end"):format(work)
+      local guarded <const> = task.start_guarded(60, as_library(source), state)
+      guarded.joined = true
+      while guarded.status == "running" do
+        task.yield()
+        state.suspensions = state.suspensions + 1
+      end
+      assert.equal("done", guarded.status, guarded.error)
     end
-    assert.same({ "done", true }, { guarded.status, was_suspended })
   end)
 
   it("does not break the task scheduler, no matter at which instruction it is aborted", function()

@@ -152,8 +152,9 @@ local function tell_failure(connection, id, running)
 end
 
 local function on_end(connection, id, running)
-  connection.running[id] = nil
-  connection.running_count = connection.running_count - 1
+  if connection.running[id] == running then -- If an abort interrupts this function, it is called again.
+    connection.running[id], connection.running_count = nil, connection.running_count - 1
+  end
   if connection.closed then return end
   if running.status == "failed" then
     task.start(tell_failure, connection, id, running)

@@ -73,9 +73,9 @@ function Intake:read(is_unjoined)
     self.size = self.size - #self.chunks[1]
     return table.remove(self.chunks, 1)
   end
-  local bytes = text.join(self.chunks)
+  local chunks <const> = self.chunks
   self.chunks, self.size = {}, 0
-  return bytes
+  return text.join(chunks) -- Last, because a task with time slices can be suspended in another file.
 end
 
 return M

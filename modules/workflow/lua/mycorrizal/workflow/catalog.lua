@@ -127,12 +127,12 @@ end
 function M.connector(name)
   local connector = load_declaration_once(connectors, "connectors", name, connector_contract.declaration_problem)
   if connector and not connector.sides then
-    connector.sides = true
     if connector.kind == "source" or connector.kind == "destination" then connector[connector.kind] = connector end
     if connector.source and connector.source.listen then
       connector.source = source_buffer.wrap_source(connector.source)
     end
     if connector.source then connector_contract.wrap_reads_with_checks(connector.source) end
+    connector.sides = true -- Last, so that the steps are repeated if a request was aborted between them.
   end
   return connector
 end

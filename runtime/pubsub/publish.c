@@ -262,7 +262,7 @@ int myco_bus_publish_with(struct myco_bus *bus, const struct myco_msg *original,
     if (receivers) *receivers = 0;
     int rc = check_message(&msg, flags & MYCO_BUS_RELAYED, err);
     if (!rc) rc = myco__message_id_check(&msg, err);
-    if (!rc) rc = myco__fence_check_publish(bus, &msg, err);
+    if (!rc && msg.fence.name) rc = myco__fence_check_publish(bus, &msg, err);
     if (rc) return rc;
     if (bus->is_interest_sync_pending) myco__interest_sync(bus);
     bus->match_stamp++;
@@ -379,7 +379,7 @@ void myco__publish_receive(
         return;
     }
     msg.subject = publication.subject;
-    if (!myco__fence_check_delivery(bus, &msg)) return;
+    if (msg.fence.name && !myco__fence_check_delivery(bus, &msg)) return;
     bus->match_stamp++;
     for (unsigned i = 0; i < publication.group_count; i++) {
         struct myco__queue_group *group =

@@ -117,6 +117,7 @@ static void leave_blocker(struct myco_core *core, struct subject_queue *queue)
 
 bool core_publish_must_queue(const struct myco_core *core, const struct myco_msg *msg)
 {
+    if (!core->publish_queues.count) return false;
     return core_subject_queue(core, msg) || find_older_blocker(core, msg->subject, UINT64_MAX);
 }
 

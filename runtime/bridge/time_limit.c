@@ -5,7 +5,7 @@
  * - A guarded task, such as REPL input, always has the hook. It is suspended when its time slice
  *   ends, as if it had yielded, and is aborted at its deadline. The library's code expects other
  *   tasks to run only while it waits, so the suspension is postponed until a short call returns.
- *   A long call is still suspended at an arbitrary instruction, except in the scheduler.
+ *   During or just after a long call, it can happen at any instruction outside the scheduler.
  *
  * During an abort, the hook runs before every instruction. It raises an error in the user's code,
  * which therefore cannot continue after catching one. The library's code finishes its step and runs
@@ -236,17 +236,18 @@ void myco__on_limit_hook(lua_State *L, lua_Debug *event)
     uint64_t now_ns = limit->guard.task ? uv_hrtime() : 0;
     bool is_slice_over = limit->guard.task && now_ns >= limit->guard.slice_end_ns;
     bool can_pause = is_slice_over && L == limit->guard.task && lua_isyieldable(L);
+    /* A task cannot be paused in a callback of C. Stepping finds the end of a short one. */
+    bool is_in_short_callback = is_slice_over && !can_pause &&
+                                ++limit->guard.steps_before_pause < 2 * STEPS_BEFORE_PAUSE_MAX;
     check_entry(state, L, event);
-    if (is_slice_over && !limit->entry.abort_reason)
+    if (is_slice_over && !is_in_short_callback && !limit->entry.abort_reason)
         limit->entry.abort_reason = check_guard(limit, can_pause, now_ns);
     if (limit->entry.abort_reason || is_aborted(L)) {
         continue_abort(state, L, event);
         return;
     }
-    /* Stepping ends in a callback of C, so the remaining steps could take many more checks. */
-    if (!can_pause && limit->guard.steps_before_pause)
-        limit->guard.steps_before_pause = STEPS_BEFORE_PAUSE_MAX;
-    bool must_step = can_pause && must_postpone_pause(limit, myco__code_kind(L, event));
+    bool must_step =
+        can_pause ? must_postpone_pause(limit, myco__code_kind(L, event)) : is_in_short_callback;
     int interval = must_step ? 1 : limit->guard.task ? HOOK_INTERVAL_INSTRUCTIONS : 0;
     myco__watchdog_set_hook(&state->watchdog, L, interval);
     if (state->memory.is_check_due) myco__memory_check(state, L, event);

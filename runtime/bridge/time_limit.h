@@ -21,7 +21,7 @@ struct myco__time_limit {
         uint64_t slice_end_ns, abort_at_ns;
         uint64_t cpu_deadline_ns;    /* When the task must be paused, in thread CPU time */
         unsigned overdue_checks;     /* Failed attempts to pause the task after `cpu_deadline_ns` */
-        unsigned steps_before_pause; /* Instructions of library code since the slice ended */
+        unsigned steps_before_pause; /* Checks since the slice ended */
     } guard;
     unsigned depth;                            /* Nesting depth of entries */
     uint64_t last_abort_ns;                    /* When an entry last exceeded the limit, or 0 */

@@ -307,7 +307,8 @@ describe("a task with a time limit (task.start_guarded)", function()
   local function as_library(source) return assert(load(source, "@mycorrizal/example.lua")) end
 
   it("is not suspended inside a short call of the library", function()
-    local increment <const> = as_library "local pair = ... pair[1] = pair[1] + 1 pair[2] = pair[2] + 1"
+    local increment <const> = as_library [[local pair = ...; pair[1] = pair[1] + 1
+      string.gsub("x", ".", function(c) return c end); for _ = 1, 20 do end; pair[2] = pair[2] + 1]]
     local pair, suspensions = { 0, 0 }, 0
     local guarded <const> = task.start_guarded(60, function() while suspensions < 30 do increment(pair) end end)
     while guarded.status == "running" do
@@ -337,7 +338,7 @@ describe("a task with a time limit (task.start_guarded)", function()
   end)
 
   it("is suspended inside a long call of the library, also if most of it runs in callbacks of C", function()
-    for _, work in ipairs { "", "string.gsub(('x'):rep(10), '.', function(c) return c end)" } do
+    for _, work in ipairs { "", "string.gsub(('x'):rep(13), '.', function(c) return c end)" } do
       local state <const> = { suspensions = 0 }
       local source <const> = ("local state = ...; while state.suspensions < 5 do %s end"):format(work)
       local guarded <const> = task.start_guarded(60, as_library(source), state)

@@ -5,7 +5,8 @@
  * - A guarded task, such as REPL input, always has the hook. It is suspended when its time slice
  *   ends, as if it had yielded, and is aborted at its deadline. The library's code expects other
  *   tasks to run only while it waits, so the suspension is postponed until a short call returns.
- *   During or just after a long call, it can happen at any instruction outside the scheduler.
+ *   During or just after a long call of the library or a long callback of C, it can happen at any
+ *   instruction outside the scheduler.
  *
  * During an abort, the hook runs before every instruction. It raises an error in the user's code,
  * which therefore cannot continue after catching one. The library's code finishes its step and runs
@@ -139,9 +140,15 @@ static bool may_continue_during_abort(struct myco__lua_state *state, enum myco__
     return false;
 }
 
-static void continue_abort(struct myco__lua_state *state, lua_State *L, lua_Debug *event)
+/* Runs the hook before every instruction. Setting a hook visits each frame of the stack. */
+static void keep_stepping(struct myco__lua_state *state, lua_State *L)
 {
     if (lua_gethookcount(L) != 1) myco__watchdog_set_hook(&state->watchdog, L, 1);
+}
+
+static void continue_abort(struct myco__lua_state *state, lua_State *L, lua_Debug *event)
+{
+    keep_stepping(state, L);
     if (may_continue_during_abort(state, myco__code_kind(L, event))) return;
     if (state->limit.entry.abort_reason && !state->limit.entry.has_message)
         store_first_message(state, L, event);
@@ -229,27 +236,35 @@ static bool must_postpone_pause(struct myco__time_limit *limit, enum myco__code_
     return ++limit->guard.steps_before_pause < STEPS_BEFORE_PAUSE_MAX;
 }
 
+/* A task cannot be paused in a callback of C. Stepping finds the end of a short one. */
+static bool is_callback_short(struct myco__time_limit *limit, uint64_t now_ns)
+{
+    return now_ns <= limit->guard.slice_end_ns + UNYIELDABLE_NS_MAX &&
+           ++limit->guard.steps_before_pause < 2 * STEPS_BEFORE_PAUSE_MAX;
+}
+
 void myco__on_limit_hook(lua_State *L, lua_Debug *event)
 {
     struct myco__lua_state *state = myco__state_of(L);
     struct myco__time_limit *limit = &state->limit;
     uint64_t now_ns = limit->guard.task ? uv_hrtime() : 0;
     bool is_slice_over = limit->guard.task && now_ns >= limit->guard.slice_end_ns;
-    bool can_pause = is_slice_over && L == limit->guard.task && lua_isyieldable(L);
-    /* A task cannot be paused in a callback of C. Stepping finds the end of a short one. */
-    bool is_in_short_callback = is_slice_over && !can_pause &&
-                                ++limit->guard.steps_before_pause < 2 * STEPS_BEFORE_PAUSE_MAX;
+    bool is_pause_due = is_slice_over && L == limit->guard.task;
+    bool can_pause = is_pause_due && lua_isyieldable(L);
     check_entry(state, L, event);
-    if (is_slice_over && !is_in_short_callback && !limit->entry.abort_reason)
+    if (is_slice_over && !limit->entry.abort_reason)
         limit->entry.abort_reason = check_guard(limit, can_pause, now_ns);
     if (limit->entry.abort_reason || is_aborted(L)) {
         continue_abort(state, L, event);
         return;
     }
-    bool must_step =
-        can_pause ? must_postpone_pause(limit, myco__code_kind(L, event)) : is_in_short_callback;
-    int interval = must_step ? 1 : limit->guard.task ? HOOK_INTERVAL_INSTRUCTIONS : 0;
-    myco__watchdog_set_hook(&state->watchdog, L, interval);
+    bool must_step = can_pause ? must_postpone_pause(limit, myco__code_kind(L, event))
+                               : is_pause_due && is_callback_short(limit, now_ns);
+    int interval = limit->guard.task ? HOOK_INTERVAL_INSTRUCTIONS : 0;
+    if (must_step)
+        keep_stepping(state, L);
+    else
+        myco__watchdog_set_hook(&state->watchdog, L, interval);
     if (state->memory.is_check_due) myco__memory_check(state, L, event);
     if (can_pause && !must_step) lua_yield(L, 0);
 }

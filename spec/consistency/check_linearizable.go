@@ -3,6 +3,7 @@ package main
 // Checks with Porcupine that the history of one register is linearizable.
 
 import (
+	"slices"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -39,12 +40,30 @@ func applyToRegister(value int64, e *event) (bool, int64) {
 	panic("unknown operation " + e.Op)
 }
 
+func isInformative(e *event) bool { return isAnswered(e) || isWrite(e) && e.Result != failed }
+
+// withoutEnclosingReads omits each read whose interval contains another read of the same value. It
+// can take effect together with that read, so the verdict stays the same. A fault delays many reads
+// until the same moment, and each of them would double the time of the search.
+func withoutEnclosingReads(events history) (kept history) {
+	nextReads := map[int64]*event{}
+	for i := len(events) - 1; i >= 0; i-- {
+		e := events[i]
+		if !isWrite(e) {
+			if next := nextReads[e.Value]; next != nil && e.Start <= next.Start && next.End <= e.End {
+				continue
+			}
+			nextReads[e.Value] = e
+		}
+		kept = append(kept, e)
+	}
+	slices.Reverse(kept)
+	return kept
+}
+
 func checkLinearizable(v *verdict, events history) {
 	var operations []porcupine.Operation
-	for _, e := range events {
-		if e.Result == failed || e.Op == "get" && !isAnswered(e) {
-			continue
-		}
+	for _, e := range withoutEnclosingReads(events.where(isInformative)) {
 		end := e.End
 		if e.Result == unknown {
 			end = never

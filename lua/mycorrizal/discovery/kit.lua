@@ -1,14 +1,11 @@
 -- The kit is the I/O interface of a discovery policy. Sockets that a run leaves open are closed when it ends. Every
--- operation has a timeout and a size limit.
+-- operation has a timeout and a size limit. The protocols are loaded on first use, because many nodes need none.
 
 local core <const> = require "mycorrizal.core"
-local dns <const> = require "mycorrizal.io.dns"
-local http <const> = require "mycorrizal.io.http"
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"
 local task <const> = require "mycorrizal.task"
 local text_file <const> = require "mycorrizal.io.text_file"
-local udp <const> = require "mycorrizal.io.udp"
 
 local M <const> = {}
 
@@ -43,12 +40,14 @@ end
 -- Closing the kit closes everything that it has opened.
 local function open_socket(kit, options)
   if #kit.opened >= SOCKETS_MAX then return nil, "the discovery policy has opened too many sockets", "EFULL" end
-  local socket, message, code = udp.open(options)
+  local socket, message, code = require("mycorrizal.io.udp").open(options)
   if not socket then return nil, message, code end
   kit.opened[#kit.opened + 1] = socket
   return socket
 end
 
+local function resolve_name(...) return require("mycorrizal.io.dns").resolve(...) end
+local function request(...) return require("mycorrizal.io.http").request(...) end
 local function read_file(path) return text_file.read(path, FILE_MAX) end
 
 --- The I/O functions that a discovery policy receives as `world.kit`.
@@ -76,11 +75,11 @@ local function read_file(path) return text_file.read(path, FILE_MAX) end
 ---@return myco.discovery.kit
 function M.new(name)
   local kit = { opened = {}, json = json, now_ms = loop.now_ms, time = os.time, sleep = task.sleep }
-  kit.resolve = dns.resolve
-  kit.addresses = function(host, port, server) return M.addresses(dns.resolve, host, port, server) end
+  kit.resolve = resolve_name
+  kit.addresses = function(host, port, server) return M.addresses(resolve_name, host, port, server) end
   kit.udp = function(options) return open_socket(kit, options) end
-  kit.http_get = function(url, fields, ca) return http.request("GET", url, nil, fields, ca) end
-  kit.http_put = function(url, body, fields, ca) return http.request("PUT", url, body or "", fields, ca) end
+  kit.http_get = function(url, fields, ca) return request("GET", url, nil, fields, ca) end
+  kit.http_put = function(url, body, fields, ca) return request("PUT", url, body or "", fields, ca) end
   kit.read_file = read_file
   kit.log = function(sentence) core.note("discovery", ("%s: %s"):format(name, sentence)) end
   kit.store = {

@@ -4,7 +4,6 @@ local resources <const> = require "mycorrizal.util.session_resources"
 local compat <const> = require "mycorrizal.compat"
 local core <const> = require "mycorrizal.core"
 local handlers <const> = require "mycorrizal.util.handler"
-local http <const> = require "mycorrizal.io.http"
 local known <const> = require "mycorrizal.util.unknown_options"
 local lists <const> = require "mycorrizal.util.list_argument"
 local msgpack <const> = require "mycorrizal.msgpack"
@@ -57,7 +56,7 @@ local function look(self, check)
     self.reason = reason
     return ok and healthy and true or false
   end
-  local response = http.request("GET", check)
+  local response = require("mycorrizal.io.http").request("GET", check)
   return response ~= nil and response.status >= 200 and response.status < 400
 end
 

@@ -57,7 +57,7 @@ describe("a task with a time limit (task.start_guarded)", function()
         end)
       end)
       assert.not_equal("done", guarded.status)
-      assert.is_true(iterations <= 5000, iterations) -- An iteration has 2 instructions, and a check is due after 10,000.
+      assert.is_true(iterations <= 5000, iterations) -- A check is due after 10,000 instructions, 2 per iteration.
     end
   end)
 

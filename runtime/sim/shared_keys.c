@@ -124,7 +124,9 @@ static void on_listed_get(const struct myco_result *results, size_t count, void 
 
 static void on_page(const struct myco_page *page, void *call)
 {
-    if (!page->status) record_state(call, page->count ? page->items[0].version : 0);
+    /* An empty page proves that the key is absent only if it is the last page. */
+    if (!page->status && (page->count || !page->cursor.size))
+        record_state(call, page->count ? page->items[0].version : 0);
     end_call(call);
 }
 

@@ -1,11 +1,12 @@
 -- The kit is the I/O interface of a discovery policy. Sockets that a run leaves open are closed when it ends. Every
--- operation has a timeout and a size limit. The protocols are loaded on first use, because many nodes need none.
+-- operation has a timeout and a size limit. DNS and HTTP are loaded on first use, because many nodes need neither.
 
 local core <const> = require "mycorrizal.core"
 local json <const> = require "mycorrizal.json"
 local loop <const> = require "mycorrizal.io.loop"
 local task <const> = require "mycorrizal.task"
 local text_file <const> = require "mycorrizal.io.text_file"
+local udp <const> = require "mycorrizal.io.udp"
 
 local M <const> = {}
 
@@ -40,7 +41,7 @@ end
 -- Closing the kit closes everything that it has opened.
 local function open_socket(kit, options)
   if #kit.opened >= SOCKETS_MAX then return nil, "the discovery policy has opened too many sockets", "EFULL" end
-  local socket, message, code = require("mycorrizal.io.udp").open(options)
+  local socket, message, code = udp.open(options)
   if not socket then return nil, message, code end
   kit.opened[#kit.opened + 1] = socket
   return socket

@@ -81,6 +81,7 @@ function M.advertise(node, name, options)
   check_offer(options)
   lists.check("tags", options.tags)
   text.duration_ms(options.every or CHECK_EVERY, "every")
+  if type(options.check) == "string" then require "mycorrizal.io.http" end -- A failure here reaches the caller.
   local held, message, code = core.advertise(
     node.handle, name, address_of(node, options), options.version, table.concat(options.tags or {}, ","))
   if not held then return nil, message, code end

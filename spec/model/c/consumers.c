@@ -135,10 +135,13 @@ static void consume(struct call *call)
 
 static void on_fetched(const struct myco_stream_page *page, void *data)
 {
-    struct call *call = data;
+    struct call *call = data, *consumer = call->target;
+    /* A close must not run inside this callback, or it would be printed before the result. */
+    bool is_borrowed = borrow(consumer);
     for (size_t i = 0; page->status == 0 && i < page->count; i++)
-        on_record(&page->items[i], call->target);
+        on_record(&page->items[i], consumer);
     on_result(&(struct myco_result){page->status, page->message, .count = page->count}, call);
+    if (is_borrowed) give_back(consumer);
 }
 
 static void fetch(struct call *call)

@@ -16,6 +16,7 @@ struct sim_scale_in {
     struct myco_sim_random random;
     uint64_t end_time_ns;
     uint64_t group_leaves, drain_count, failed_leaves;
+    unsigned toggles_in_flight;
     /* For each leaving node, a bit mask of the hosts that have stayed up since its leave began. */
     uint64_t staying_hosts[SIM_NODES_MAX];
 };
@@ -132,6 +133,18 @@ static void on_drain_result(const struct myco_result *result, void *data)
     sim_mark_exercised(scale_in->world, SIM_DRAIN);
 }
 
+static void on_toggled(const struct myco_result *result, void *data)
+{
+    struct sim_scale_in *scale_in = data;
+    scale_in->toggles_in_flight--;
+    on_drain_result(result, scale_in);
+}
+
+static bool have_toggles_ended(struct sim_world *world)
+{
+    return !world->scale_in->toggles_in_flight;
+}
+
 static void toggle_drain(void *data)
 {
     struct sim_scale_in *scale_in = data;
@@ -143,8 +156,9 @@ static void toggle_drain(void *data)
         myco_state_member(caller->core->state, target->identity.id);
     if (!record) return;
     myco_sim_note(scale_in->world->sim, target->host, record->is_draining ? "undrain" : "drain");
-    myco_core_drain(caller->core, record->name, record->is_draining, COMMAND_TIMEOUT_MS,
-        on_drain_result, scale_in);
+    scale_in->toggles_in_flight++;
+    myco_core_drain(
+        caller->core, record->name, record->is_draining, COMMAND_TIMEOUT_MS, on_toggled, scale_in);
 }
 
 static bool is_draining(const struct myco_state *state, uint64_t id)
@@ -204,7 +218,8 @@ void sim_scale_in_finish(struct sim_world *world)
 {
     if (!world->scale_in->end_time_ns || !sim_has_feature(world, SIM_DRAIN) || world->violation[0])
         return;
-    /* Wait for the last drain command, which may still be in flight. */
+    /* The last drain command may still be in flight, and can take effect after its timeout. */
+    sim_await_recovery(world, have_toggles_ended, "a drain command does not end");
     myco_sim_run_for(world->sim, sim_scaled_ms(world, 2 * COMMAND_TIMEOUT_MS));
     sim_await_recovery(world, drains_are_complete, "a draining node keeps copies after healing");
     for (unsigned waited_ms = 0; !world->violation[0] && !undo_drains(world);) {

@@ -86,14 +86,17 @@ static void check_timeout(struct core_job_attempt *attempt)
 }
 
 /* With a `token` of 0, returns the oldest attempt whose handler is running. A push does not tell
- * from which handler it comes, so it is rejected while any of them has lost its attempt. */
+ * from which handler it comes, so it is rejected while any of them has lost its attempt. Age is
+ * decided by the token, because the reply that starts an attempt can arrive after a later one. */
 static struct core_job_attempt *find_attempt(
     struct core_jobs *jobs, uint64_t job_hash, uint64_t token)
 {
     struct core_job_attempt *found = NULL;
     for (struct core_job_attempt *attempt = myco_map_get(&jobs->attempts, job_hash); attempt;
-         attempt = attempt->older)
-        if (token ? attempt->token == token : !attempt->outcome) found = attempt;
+         attempt = attempt->older) {
+        bool is_older = !found || attempt->token < found->token;
+        if (token ? attempt->token == token : !attempt->outcome && is_older) found = attempt;
+    }
     if (found) check_timeout(found);
     return found;
 }
@@ -246,8 +249,9 @@ int core_job_confirm(struct myco_core *core, struct myco_slice queue, struct myc
 
 void core_jobs_on_cancellation(struct core_jobs *jobs, const char *queue, struct myco_slice id)
 {
-    struct core_job_attempt *newest = myco_map_get(&jobs->attempts, hash_job(myco_str(queue), id));
-    if (newest && newest->renewed_in) core_job_attempt_renew(newest);
+    struct core_job_attempt *attempt = myco_map_get(&jobs->attempts, hash_job(myco_str(queue), id));
+    for (; attempt; attempt = attempt->older)
+        if (attempt->renewed_in) core_job_attempt_renew(attempt);
 }
 
 /* ── Outcomes ── */

@@ -46,6 +46,7 @@ test("after an automatic rollback, the editor shows the version that runs", asyn
   await shows("Version 1", source("good"));
   await screenshot(page, "rolled-back");
   await press(page, "Version 1");
+  await page.locator(".versions").waitFor();
   const versions = await page.locator(".versions li").allTextContents();
   assert.match(versions.join("\n"), /^2.*rolled back.*\n1.*active$/);
   await press(page, "Load version 2 into the draft");

@@ -75,7 +75,8 @@ describe("pulse", function()
       for _ = 1, 40 do assert(stream:publish("a", ("x"):rep(1 << 20))) end
     ]])
     assert.equal(40, tonumber(in_shell("replay large | wc -l").out))
-    assert.equal(40, tonumber(in_shell("fetch large readers --count 40 | wc -l").out))
+    -- Without --wait, a fetch returns the messages that it has collected after a second.
+    assert.equal(40, tonumber(in_shell("fetch large readers --count 40 --wait 20s | wc -l").out))
     pulse("stream", "delete", "large", "--yes")
   end)
 

@@ -166,7 +166,9 @@ describe("a burst of messages to a slow NATS subscriber", function()
     helper.wait_until("the publisher to wait", 20, function() return count "stalls" > 0 end)
     local hasty <const>, before <const> = talk(subscriber.address, "{}"), count "stalls"
     hasty:ask ""
-    hasty:send "PUB burst 1\r\na\r\nPUB burst 4\r\nlast\r\n"
+    -- While the first publisher is stalled, the backlog can be up to `unread` / 64 below the threshold for a stall.
+    local filler <const> = ("a"):rep((3 << 20) // 64 + 1)
+    hasty:send(("PUB burst %d\r\n%s\r\nPUB burst 4\r\nlast\r\n"):format(#filler, filler))
     helper.wait_until("the other one to wait", 20, function() return count "stalls" > before end)
     hasty:close()
     -- After this round trip, the node has seen the disconnect, normally while the publisher is still stalled.

@@ -196,6 +196,7 @@ struct myco_controller {
     struct myco_hold_timer hold;
     /* Hash of the voter IDs, and when it last changed in this term (0 if it has not). */
     uint64_t voters_hash, voters_changed_ns;
+    uint64_t demotion_index; /* The entry for which a voter's demotion is waiting, or 0. */
 };
 bool myco__controller_is_present(const struct myco_controller *controller, uint64_t id);
 /* Returns whether this leader's term has just begun, so that more members may be about to join. */

@@ -20,6 +20,7 @@
  * learns of all granted leases. Majorities overlap only if their groups differ by one change. */
 #include "base/hash.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "consensus/leader/controller.h"
 
 /* Entries that a standby may lack and still count as up to date. */
@@ -30,6 +31,7 @@
 struct group_view {
     struct myco_raft_server servers[MYCO_RAFT_LOG_SERVERS_MAX];
     size_t count, voter_count, reachable_voters, reachable_standbys;
+    uint64_t required_index; /* The voters that remain after a demotion must have this entry. */
 };
 
 /* Returns whether the server can acknowledge Raft entries. That includes a live leaving member. */
@@ -118,28 +120,33 @@ static bool demote_if_leaving(
     return true;
 }
 
-/* A server with a full or hung disk counts only while it keeps up with the log. */
-static bool can_acknowledge(const struct myco_controller *controller, uint64_t id)
+/* A disk that has just begun to hang is not reported yet, but its server lacks `required_index`. That
+ * index stays fixed while a demotion waits, so a server that is only slow reaches it. A server whose
+ * disk is known to be full or hung counts only while it keeps up with the log. */
+static bool can_acknowledge(
+    const struct myco_controller *controller, const struct group_view *group, uint64_t id)
 {
     const struct myco_raft_log *log = controller->options.log;
-    uint64_t match = 0;
-    if (!is_reachable(controller, id)) return false;
-    return !myco__controller_is_unfit_to_vote(controller, id) ||
-           (myco_raft_log_match_index(log, id, &match) && match >= myco_raft_log_commit_index(log));
+    uint64_t match = 0, index = group->required_index;
+    if (myco__controller_is_unfit_to_vote(controller, id)) index = myco_raft_log_commit_index(log);
+    return is_reachable(controller, id) && myco_raft_log_match_index(log, id, &match) &&
+           match >= index;
 }
 
 /* Returns whether a majority of the other voters can acknowledge entries. Otherwise removing `server`
  * would never commit, because a new configuration already applies when it is appended. */
-static bool keeps_quorum_without(const struct myco_controller *controller,
-    const struct group_view *group, const struct myco_raft_server *server)
+static bool keeps_quorum_without(struct myco_controller *controller, const struct group_view *group,
+    const struct myco_raft_server *server)
 {
     size_t count = 0;
     if (server->role != MYCO_ROLE_VOTER) return true;
     for (const struct myco_raft_server *other = group->servers;
          other < group->servers + group->count; other++)
         count += other != server && other->role == MYCO_ROLE_VOTER &&
-                 can_acknowledge(controller, other->id);
-    return count > (group->voter_count - 1) / 2;
+                 can_acknowledge(controller, group, other->id);
+    if (count > (group->voter_count - 1) / 2) return true;
+    controller->demotion_index = group->required_index;
+    return false;
 }
 
 /* Removes one long-dead server. Returns whether it tried, as only one change runs at a time. */
@@ -340,6 +347,9 @@ bool myco__controller_adjust_voters(struct myco_controller *controller)
     myco__controller_select_voters(controller, group.servers, group.count);
     if (!myco_lease_confirm_quorum(controller->options.lease, controller->voters_changed_ns))
         return false;
+    group.required_index =
+        or_default(controller->demotion_index, myco_raft_log_commit_index(controller->options.log));
+    controller->demotion_index = 0;
     if (remove_dead_server(controller, &group)) return true;
     bool has_converged = matches_desired_group(controller, &group);
     myco_progress_record_wait(controller->options.progress, MYCO_LOOP_VOTERS,

@@ -332,8 +332,9 @@ static void test_restart_beside_full_disk(void)
     cluster_stop();
 }
 
-/* Without the stopping voter, the quorum would need the one whose disk hangs. */
-static void test_restart_beside_hung_disk(void)
+/* Without the stopping voter, the quorum would need the one whose disk hangs. If the hang has only
+ * just begun, the leader has not been told of it. */
+static void test_restart_beside_hung_disk(uint64_t hung_for_ms)
 {
     struct reply reply = {0};
     unsigned leader = 0;
@@ -344,14 +345,15 @@ static void test_restart_beside_hung_disk(void)
     unsigned hung = (leader + 1) % 3, sound = (leader + 2) % 3;
     myco_sim_disk_hang(myco_sim_disk(cluster.sim, hung), 3600000);
     myco_core_septum_open(core_of(leader), "second", "kind=cache", 10000, on_reply, &reply);
-    run_for(10000);
+    run_for(hung_for_ms);
     ok(lacks_committed_entries(leader, hung), "a voter with a hung disk falls behind");
     stop_gracefully(sound);
     start_node(sound);
     run_for(10000);
     reply = (struct reply){0};
     myco_core_septum_open(core_of(leader), "later", "kind=cache", 10000, on_reply, &reply);
-    is_int(await(&reply), 0, "the cluster has a quorum after a restart beside a hung disk");
+    is_int(await(&reply), 0, "the cluster has a quorum after a restart %u ms into a disk's hang",
+        (unsigned)hung_for_ms);
     myco_sim_disk_hang(myco_sim_disk(cluster.sim, hung), 0);
     cluster_stop();
 }
@@ -403,7 +405,8 @@ int main(void)
     test_last_copy();
     test_vote();
     test_restart_beside_full_disk();
-    test_restart_beside_hung_disk();
+    test_restart_beside_hung_disk(10000);
+    test_restart_beside_hung_disk(200);
     test_drain_beside_slow_voter();
     test_old_commands();
     run_with_each_log(test_return_with_directory);

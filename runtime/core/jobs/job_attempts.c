@@ -86,17 +86,14 @@ static void check_timeout(struct core_job_attempt *attempt)
 }
 
 /* With a `token` of 0, returns the oldest attempt whose handler is running. A push does not tell
- * from which handler it comes, so it is rejected while any of them has lost its attempt. Age is
- * decided by the token, because the reply that starts an attempt can arrive after a later one. */
+ * from which handler it comes, so it is rejected while any of them has lost its attempt. */
 static struct core_job_attempt *find_attempt(
     struct core_jobs *jobs, uint64_t job_hash, uint64_t token)
 {
     struct core_job_attempt *found = NULL;
     for (struct core_job_attempt *attempt = myco_map_get(&jobs->attempts, job_hash); attempt;
-         attempt = attempt->older) {
-        bool is_older = !found || attempt->token < found->token;
-        if (token ? attempt->token == token : !attempt->outcome && is_older) found = attempt;
-    }
+         attempt = attempt->older)
+        if (token ? attempt->token == token : !attempt->outcome) found = attempt;
     if (found) check_timeout(found);
     return found;
 }
@@ -250,8 +247,7 @@ int core_job_confirm(struct myco_core *core, struct myco_slice queue, struct myc
 void core_jobs_on_cancellation(struct core_jobs *jobs, const char *queue, struct myco_slice id)
 {
     struct core_job_attempt *attempt = myco_map_get(&jobs->attempts, hash_job(myco_str(queue), id));
-    for (; attempt; attempt = attempt->older)
-        if (attempt->renewed_in) core_job_attempt_renew(attempt);
+    if (attempt && attempt->renewed_in) core_job_attempt_renew(attempt);
 }
 
 /* ── Outcomes ── */
@@ -343,12 +339,28 @@ static void end_older_attempts(struct core_job_attempt *newest)
 {
     for (struct core_job_attempt *older = newest->older, *next; older; older = next) {
         next = older->older;
-        if (older->outcome || older->token > newest->token) continue;
+        if (older->outcome) continue;
         if (older->has_worker)
             lose_attempt(older, MYCO_EFENCED);
         else
             free_attempt(older);
     }
+}
+
+/* A job's attempts are linked by descending token, because the reply that starts an attempt can
+ * arrive after that of a later one. Only the newest attempt can be running. */
+static void insert_attempt(struct core_job_attempt *attempt)
+{
+    struct core_job_attempt *newer = myco_map_get(&attempt->jobs->attempts, attempt->job_hash);
+    if (!newer || newer->token <= attempt->token) {
+        attempt->older = myco_map_put(&attempt->jobs->attempts, attempt->job_hash, attempt);
+        end_older_attempts(attempt);
+        return;
+    }
+    while (newer->older && newer->older->token > attempt->token) newer = newer->older;
+    attempt->older = newer->older;
+    newer->older = attempt;
+    lose_attempt(attempt, MYCO_EFENCED);
 }
 
 struct core_job_attempt *core_job_attempt_start(
@@ -372,8 +384,7 @@ struct core_job_attempt *core_job_attempt_start(
     myco_list_init(&attempt->worker_link);
     myco_timer_init(&attempt->timer, jobs->core->env, on_timer, attempt);
     start_timer(attempt);
-    attempt->older = myco_map_put(&jobs->attempts, attempt->job_hash, attempt);
-    end_older_attempts(attempt);
+    insert_attempt(attempt);
     return attempt;
 }
 

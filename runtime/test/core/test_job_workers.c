@@ -1,6 +1,7 @@
 /* Job workers and their attempts during network partitions, on three simulated nodes. */
+#include "base/hash.h"
 #include "core/client/client.h"
-#include "core/jobs/workers.h"
+#include "core/jobs/workers_internal.h"
 #include "core/outbox/item.h"
 #include "core/serve/batch_codec.h"
 #include "job_kit.h"
@@ -154,6 +155,56 @@ static void test_two_attempts_on_one_node(void)
     ask(remote, operation(MYCO_SCHEDULE_DONE, stale));
     is_int(push_successor(remote, 0), 0,
         "a successor without a token is accepted once the older handler has ended");
+    myco_sim_free(trio.sim);
+}
+
+struct raw_reply {
+    bool done;
+    struct myco_buf bytes;
+};
+
+static void on_raw_reply(const struct myco_result *result, void *data)
+{
+    struct raw_reply *reply = data;
+    if (result->status) bail_out("cannot take a job: %s", result->message);
+    myco_buf_bytes(&reply->bytes, result->value.data, result->value.size);
+    reply->done = true;
+}
+
+/* The job is taken twice, and the reply of the first attempt arrives last. */
+static void test_attempts_out_of_order(void)
+{
+    struct raw_reply replies[2] = {0};
+    struct answer end = {0};
+    uint64_t tokens[2];
+    start();
+    struct myco_core *core = trio.nodes[remote].core;
+    struct myco_schedule next = {.verb = MYCO_SCHEDULE_TAKE, .queue = QUEUE};
+    ask(primary, operation(MYCO_SCHEDULE_PUSH, 0));
+    for (int i = 0; i < 2; i++) {
+        if (i) myco_sim_run_for(trio.sim, TIMEOUT_MS + 2000);
+        core_schedule_send(core, &next, 0, on_raw_reply, &replies[i]);
+        await(is_set, &replies[i].done, "a job");
+    }
+    open_worker(remote);
+    struct core_jobs *jobs = core->jobs->workers;
+    struct core_local_queue *queue = myco_map_get(&jobs->queues, myco_hash_str(QUEUE));
+    myco_sim_run_for(trio.sim, 100);
+    for (int i = 1; i >= 0; i--) {
+        tokens[i] =
+            core_job_attempt_start(jobs, queue, myco_buf_as_slice(&replies[i].bytes))->token;
+        myco_buf_free(&replies[i].bytes);
+    }
+    struct myco_schedule stale = operation(MYCO_SCHEDULE_PROGRESS, tokens[0]),
+                         current = operation(MYCO_SCHEDULE_PROGRESS, tokens[1]);
+    is_int(core_job_set_progress(core, &stale), MYCO_EFENCED,
+        "an attempt whose reply arrives after that of the next one is lost");
+    is_int(core_job_watch(core, &current, on_answer, &end), 0, "the later attempt continues");
+    is_int(push_successor(remote, 0), MYCO_EFENCED,
+        "the late attempt cannot push a successor with the token of the later attempt");
+    ask(primary, operation(MYCO_SCHEDULE_CANCEL, 0));
+    myco_sim_run_for(trio.sim, 100);
+    is_int(end.status, MYCO_ENOTFOUND, "the later attempt is notified of a cancellation at once");
     myco_sim_free(trio.sim);
 }
 
@@ -347,6 +398,7 @@ int main(void)
     test_longest_outage(80, MYCO_EFENCED);
     test_timeout();
     test_two_attempts_on_one_node();
+    test_attempts_out_of_order();
     test_transaction();
     test_many_workers();
     test_steady_pushes();

@@ -1,8 +1,9 @@
 /* Tests job prefetching: while jobs are short, a worker takes several spare jobs in advance. The
- * handlers run on the event loop, so that they are short even on a busy machine. */
+ * node's clock stands still while a handler runs, so that jobs are short even on a busy machine. */
 #include <uv.h>
 
 #include "api_kit.h"
+#include "node/node.h"
 
 #define JOB_COUNT   200
 #define HANDLED_MAX 100
@@ -20,6 +21,59 @@ static struct run {
     uint64_t running_max, stalled_fence;
     struct kit_result ended;
 } run;
+
+static struct {
+    myco_mutex mutex;
+    const struct myco_env_ops *real_ops;
+    struct myco_env_ops ops;
+    uint64_t last_read_ns, lag_ns; /* The node's clock is `lag_ns` behind the real one. */
+    unsigned stop_count;
+} node_clock = {.mutex = MYCO_MUTEX_INIT};
+
+static uint64_t read_clock(struct myco_env *env)
+{
+    myco_mutex_lock(&node_clock.mutex);
+    uint64_t real_ns = node_clock.real_ops->now_ns(env);
+    if (node_clock.stop_count) node_clock.lag_ns = real_ns - node_clock.last_read_ns;
+    uint64_t now_ns = node_clock.last_read_ns = real_ns - node_clock.lag_ns;
+    myco_mutex_unlock(&node_clock.mutex);
+    return now_ns;
+}
+
+static void wake_at(struct myco_env *env, uint64_t ns)
+{
+    myco_mutex_lock(&node_clock.mutex);
+    uint64_t real_ns = ns == 0 || ns == UINT64_MAX ? ns : ns + node_clock.lag_ns;
+    myco_mutex_unlock(&node_clock.mutex);
+    node_clock.real_ops->wake_at(env, real_ns);
+}
+
+static void install_clock(void *done)
+{
+    struct myco_env *env = myco_uv_env(node->env);
+    node_clock.real_ops = env->ops;
+    node_clock.ops = *env->ops;
+    node_clock.ops.now_ns = read_clock;
+    node_clock.ops.wake_at = wake_at;
+    env->ops = &node_clock.ops;
+    kit_done(&(struct myco_result){.message = ""}, done);
+}
+
+static void stop_clock(void)
+{
+    myco_mutex_lock(&node_clock.mutex);
+    node_clock.stop_count++;
+    myco_mutex_unlock(&node_clock.mutex);
+}
+
+static void resume_clock(void *data)
+{
+    (void)data;
+    read_clock(myco_uv_env(node->env));
+    myco_mutex_lock(&node_clock.mutex);
+    node_clock.stop_count--;
+    myco_mutex_unlock(&node_clock.mutex);
+}
 
 static struct myco_schedule operation(enum myco_schedule_operation verb)
 {
@@ -54,7 +108,9 @@ static void on_job(const struct myco_job *job, int status, const char *message, 
         kit_done(&(struct myco_result){.status = status, .message = message}, &run.ended);
         return;
     }
+    stop_clock(); /* Until the loop has run the calls that this handler posts. */
     run.misplaced_count += !has_number(job, run.handled_count++);
+    if (run.handled_count % 10 == 0) uv_sleep(7); /* As on a busy machine. */
     count_running(note_running, NULL);
     if (myco_job_finish_async(job, MYCO_JOB_DONE, NULL, NULL, NULL))
         bail_out("cannot finish a job");
@@ -62,6 +118,7 @@ static void on_job(const struct myco_job *job, int status, const char *message, 
         run.then();
     else if (myco_worker_next_async(run.worker, 0, on_job, NULL))
         bail_out("cannot request a job");
+    if (myco_post(node, resume_clock, NULL)) bail_out("cannot post a call");
 }
 
 static int handle_jobs_of(const char *queue, unsigned job_count, void (*then)(void))
@@ -214,7 +271,10 @@ static void take_fence_and_stall(void)
 
 int main(void)
 {
+    struct kit_result installed = {0};
     node = kit_single("solo");
+    if (myco_post(node, install_clock, &installed) || kit_result_wait(&installed))
+        bail_out("cannot install the clock");
     test_return("slowed", end_run);
     test_return("stopped", stop_worker);
     is_int(handle_jobs("paused", pause_queue), MYCO_ETIMEDOUT,

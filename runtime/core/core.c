@@ -253,24 +253,6 @@ static void on_gossip_member(
     core_schedule_state_refresh(core);
 }
 
-static void on_duplicate_identity(uint64_t generation, void *data)
-{
-    struct myco_core *core = data;
-    if (generation == core->identity.generation && core->ready) return; /* Its duplicate stops. */
-    /* A copy gives its generation back, or its next start would supersede the running original. */
-    struct myco_identity previous = core->identity;
-    previous.generation--;
-    if (generation > core->identity.generation ||
-        (!core->joined && myco_identity_write(core->options.disk, &previous)))
-        core_mark_journal_incomplete(core);
-    /* Other members would take its further gossip for that of the original. */
-    if (!core->joined) myco_swim_mute(core->swim);
-    core_fail_node_permanently(core, MYCO_EDENIED,
-        "another process is running with this node's identity, because the data directory was "
-        "copied. If this directory was restored from an older copy, move it away to join as a new "
-        "node");
-}
-
 static void on_datagram(const struct myco_addr *from, struct myco_slice bytes, void *data)
 {
     struct myco_core *core = data;
@@ -279,10 +261,7 @@ static void on_datagram(const struct myco_addr *from, struct myco_slice bytes, v
 
 static void start_gossip(struct myco_core *core)
 {
-    /* Any feature of release 0.5.0 shows that no older member remains. */
-    if (myco_keyring_key_count(core->keyring) &&
-        myco_state_feature(core->state, MYCO_FEATURE_GROUP_TAKEOVER))
-        myco_keyring_randomize_counter(core->keyring, myco_random_u64(core->env));
+    core_keys_start(core);
     struct myco_swim_options options = {.cluster_hash = core->identity.cluster_name_hash,
         .id = core->identity.id,
         .generation = core->identity.generation,
@@ -292,11 +271,12 @@ static void start_gossip(struct myco_core *core)
         .keyring = core->keyring};
     core->swim = myco_swim_new(core->env, &options,
         &(struct myco_swim_events){.on_member = on_gossip_member,
-            .on_duplicate_id = on_duplicate_identity,
+            .on_duplicate_id = core_on_duplicate_identity,
             .send_tcp = core_gossip_send_via_transport,
             .accepts_member = core_cluster_admits_member,
             .shares_cluster = core_cluster_is_shared_with,
             .data = core});
+    core_copy_check_start(core);
     core->env->on_datagram_data = core;
     core->env->on_datagram = on_datagram;
 }

@@ -80,6 +80,11 @@ void myco__begin_datagram_with(struct myco_swim *swim, const struct myco__swim_m
     if (message->type == MYCO__PING_REQ) myco_buf_addr(buf, &message->addr);
 }
 
+static uint64_t sender_id(const struct myco_swim *swim)
+{
+    return swim->copy_check.alias_id ? swim->copy_check.alias_id : swim->self.pub.id;
+}
+
 void myco__begin_datagram(struct myco_swim *swim)
 {
     struct myco_buf *buf = &swim->out;
@@ -88,8 +93,15 @@ void myco__begin_datagram(struct myco_swim *swim)
     myco_buf_u32(buf, MYCO__SWIM_MAGIC);
     myco_buf_u8(buf, MYCO__SWIM_VERSION);
     myco_buf_u64(buf, swim->cluster_hash);
-    myco_buf_u64(buf, swim->self.pub.id);
+    myco_buf_u64(buf, sender_id(swim));
     myco_buf_u64(buf, swim->self.pub.generation);
+}
+
+void myco__advance_nonce_counter(struct myco_swim *swim)
+{
+    struct myco_env *env = swim->env;
+    if (swim->keyring && myco_keyring_key_count(swim->keyring))
+        myco_keyring_advance_counter(swim->keyring, env->ops->wall_ms(env), myco_random_u64(env));
 }
 
 /* Gets the finished datagram, encrypted if there is a key. Returns false if memory ran out, or if
@@ -106,7 +118,7 @@ static bool finish_datagram(struct myco_swim *swim, uint64_t key, struct myco_sl
     const struct myco_member *self = &swim->self.pub;
     myco_buf_clear(&swim->ciphertext);
     if (myco_keyring_encrypt(
-            swim->keyring, self->id, self->generation, key, *bytes, &swim->ciphertext))
+            swim->keyring, sender_id(swim), self->generation, key, *bytes, &swim->ciphertext))
         return false;
     *bytes = myco_buf_as_slice(&swim->ciphertext);
     return true;

@@ -16,6 +16,7 @@
 #define HKDF_PURPOSE    "mycorrizal gossip 1"
 #define REPLAY_WINDOW   256 /* How many of a sender's newest counters are tracked. */
 #define SEQUENCE_BITS   40  /* The counter's bits above these identify a process. */
+#define CLOCK_SHIFT     21  /* The random bits below the time, in a counter from the clock. */
 
 struct session_key {
     uint64_t key_id; /* The ID of the keyring key that `secret` was derived from, or 0. */
@@ -102,7 +103,13 @@ void myco_keyring_set(struct myco_keyring *ring, const struct myco_cipher_key *k
 void myco_keyring_randomize_counter(struct myco_keyring *ring, uint64_t random)
 {
     MYCO_ASSERT(ring->send_counter == 0);
-    ring->send_counter = random >> 1;
+    ring->send_counter = UINT64_C(1) << 63 | random >> 2; /* Above any counter from the clock. */
+}
+
+void myco_keyring_advance_counter(struct myco_keyring *ring, uint64_t wall_ms, uint64_t random)
+{
+    uint64_t counter = (wall_ms << CLOCK_SHIFT | random >> (64 - CLOCK_SHIFT)) & INT64_MAX;
+    if (counter > ring->send_counter) ring->send_counter = counter;
 }
 
 unsigned myco_keyring_key_count(const struct myco_keyring *ring)
@@ -284,9 +291,7 @@ static enum myco_decrypt_status verify_and_decrypt(
     struct ring_key *key = read_header(bytes, header) ? find_key(ring, header->key) : NULL;
     if (!key) return MYCO_DECRYPT_BAD_KEY;
     struct sender_state *sender = find_sender(ring, sender_of(header));
-    /* A restarted copy of this node may repeat its counters, and must be told of the original. */
-    bool is_copy = header->id == key->own_id && header->generation == key->own_generation;
-    if (sender && !is_copy && is_replay(sender, header->counter)) return MYCO_DECRYPT_REPLAYED;
+    if (sender && is_replay(sender, header->counter)) return MYCO_DECRYPT_REPLAYED;
     const struct session_key *session = find_session(sender, header->key);
     struct session_key derived;
     if (!session) {

@@ -11,8 +11,8 @@
  *
  * Each process encrypts with its own key, HKDF(ring key, sender | generation), and uses a counter
  * as the nonce. The generation is synced to disk before any networking, so only processes that run
- * on copies of one data directory share a key. With random counters, they repeat no nonce either.
- * Copies that were taken before the features of 0.5.0 became active count from the same value.
+ * on copies of one data directory share a key. Their counters start at different values, so they
+ * repeat no nonce either.
  *
  * Against replays, a receiver tracks each sender's highest counter and a window of 256 counters,
  * and drops duplicates and older datagrams. The counter's high bits distinguish the copies of a
@@ -41,9 +41,12 @@ void myco_keyring_free(struct myco_keyring *ring);
 /* Copies in up to MYCO_KEYRING_KEYS_MAX keys, replacing the old ones. Replay detection goes on. */
 void myco_keyring_set(
     struct myco_keyring *ring, const struct myco_cipher_key *keys, unsigned count);
-/* Starts the counter at 63 random bits instead of 0. Call it before the first datagram, and only if
+/* Starts the counter at 62 random bits instead of 0. Call it before the first datagram, and only if
  * no receiver runs 0.4.0 or older, which would drop the datagrams of a copy with lower counters. */
 void myco_keyring_randomize_counter(struct myco_keyring *ring, uint64_t random);
+/* Raises a counter that is not random to a value from the wall clock. This is safe with any
+ * receiver, because calling it again overtakes the counters that a copy has used meanwhile. */
+void myco_keyring_advance_counter(struct myco_keyring *ring, uint64_t wall_ms, uint64_t random);
 unsigned myco_keyring_key_count(const struct myco_keyring *ring);
 const struct myco_cipher_key *myco_keyring_key(const struct myco_keyring *ring, unsigned index);
 

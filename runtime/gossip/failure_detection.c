@@ -99,6 +99,7 @@ static void send_indirect_probes(struct myco_swim *swim, struct myco__swim_probe
     probe->indirect_sent = true;
     struct myco__member *target = myco__member_get(swim, probe->id);
     if (!target) return;
+    myco__advance_nonce_counter(swim);
     write_ping(swim, target, probe->sequence);
     (void)myco__send_tcp(swim, probe->id); /* The indirect probes follow in either case. */
     struct myco__member *picked[INDIRECT_PROBERS];

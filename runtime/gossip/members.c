@@ -296,39 +296,38 @@ void myco__raise_incarnation(struct myco_swim *swim, uint32_t above)
     myco__queue_add(swim, &swim->self);
 }
 
-static void report_duplicate_id(struct myco_swim *swim, uint64_t generation)
+void myco__report_duplicate_id(struct myco_swim *swim, uint64_t generation, bool has_precedence)
 {
     if (generation <= swim->duplicate_node_generation) return;
-    swim->duplicate_node_generation = generation;
+    if (has_precedence) swim->duplicate_node_generation = generation;
     MYCO_ERROR(swim->env->log, "gossip",
         "another process is running with this node's ID: check whether its data directory was "
         "copied",
         "id=%016llx generation=%llu other=%llu", (unsigned long long)swim->self.pub.id,
         (unsigned long long)swim->self.pub.generation, (unsigned long long)generation);
-    if (swim->events.on_duplicate_id) swim->events.on_duplicate_id(generation, swim->events.data);
+    if (swim->events.on_duplicate_id)
+        swim->events.on_duplicate_id(generation, has_precedence, swim->events.data);
 }
 
-/* Detects another process with a copy of this node's data: same generation, different address. */
-bool myco__members_detect_duplicate(
-    struct myco_swim *swim, const struct myco__member_update *record)
+/* A process never changes its address, so another address means a copy of its data directory. */
+bool myco__is_duplicate_of(
+    const struct myco_member *member, const struct myco__member_update *record)
 {
-    const struct myco_member *self = &swim->self.pub;
-    bool is_duplicate = record->id == self->id && record->generation == self->generation &&
-                        record->state == MYCO_MEMBER_ALIVE && record->addr.family != 0 &&
-                        !myco_addr_equal(&record->addr, &self->addr);
-    if (is_duplicate) report_duplicate_id(swim, record->generation);
-    return is_duplicate;
+    return record->id == member->id && record->generation == member->generation &&
+           record->state == MYCO_MEMBER_ALIVE && record->addr.family != 0 &&
+           !myco_addr_equal(&record->addr, &member->addr);
 }
 
 static void merge_own_record(struct myco_swim *swim, const struct myco__member_update *record)
 {
     struct myco_member *self = &swim->self.pub;
     if (record->generation > self->generation) {
-        report_duplicate_id(swim, record->generation);
+        myco__report_duplicate_id(swim, record->generation, true);
         return;
     }
     if (self->state == MYCO_MEMBER_LEFT) return;
-    (void)myco__members_detect_duplicate(swim, record); /* The owner decides who stops. */
+    if (myco__is_duplicate_of(self, record))
+        myco__report_duplicate_id(swim, record->generation, true);
     bool is_same_generation = record->generation == self->generation;
     if (is_same_generation && record->incarnation >= self->incarnation &&
         (record->state != MYCO_MEMBER_ALIVE || record->incarnation > self->incarnation)) {
@@ -337,6 +336,7 @@ static void merge_own_record(struct myco_swim *swim, const struct myco__member_u
             "that this node is alive",
             "state=%s incarnation=%u", myco_member_state_name(record->state), record->incarnation);
         myco__local_health_score_add(swim, 1);
+        myco__advance_nonce_counter(swim);
         myco__raise_incarnation(swim, record->incarnation);
     } else if (!is_same_generation || record->incarnation < self->incarnation) {
         myco__queue_add(swim, &swim->self); /* Gossip our record, as the sender's is outdated. */
@@ -393,6 +393,10 @@ void myco__members_merge(
         return;
     }
     struct myco__member *member = myco__member_get(swim, record->id);
+    /* The process that is known first stays. Member lists tell its duplicate of it. */
+    if (member && member->pub.state == MYCO_MEMBER_ALIVE &&
+        myco__is_duplicate_of(&member->pub, record))
+        return;
     int comparison = member ? compare_versions(record, &member->pub) : 1;
     if (comparison < 0) return;
     if (comparison == 0 && record->state != MYCO_MEMBER_SUSPECT) {

@@ -11,7 +11,7 @@
  *   this process was paused         the timer detects it, and extends all deadlines
  *   network partition               dead members are contacted again, one per second (sync.c)
  *   all nodes restarted             generations (members.c)
- *   copied data directory           on_duplicate_id
+ *   copied data directory           copy_check.c, and on_duplicate_id
  *   this node's address was reused  datagrams for its former owner are ignored (addressing.c)
  *   ping from an unknown peer       its member list is requested
  *   forged or replayed datagram     encryption (datagram_encryption.c); without a key, there is no defence
@@ -29,6 +29,8 @@
 #define FORGET_CHECK_INTERVAL_MS 60000
 #define LEAVE_REPEATS            2
 #define WARN_EVERY_MS            10000 /* Between warnings about rejected datagrams. */
+/* A duplicate's datagram can be late, so it must be this much younger to count as the later one. */
+#define DUPLICATE_AGE_MARGIN_MS 1000
 
 static uint64_t next_due_ms(const struct myco_swim *swim)
 {
@@ -136,6 +138,7 @@ struct myco_swim *myco_swim_new(struct myco_env *env, const struct myco_swim_opt
     swim->forget_ms = or_default(options->forget_ms, DEFAULT_FORGET_AFTER_MS);
     swim->is_ticked_externally = options->uses_external_tick;
     swim->keyring = options->keyring;
+    myco__advance_nonce_counter(swim);
     init_self(swim, options);
     init_due_times(swim);
     myco_timer_init(&swim->timer, env, on_timer, swim);
@@ -194,8 +197,11 @@ static void receive_from_duplicate(struct myco_swim *swim, const struct myco__sw
     bool has_sync_request = false, is_duplicate = header->generation < swim->self.pub.generation;
     while (myco__decode_message(&reader, &message)) {
         has_sync_request |= message.type == MYCO__SYNC && (message.flags & MYCO__SYNC_REQUEST);
-        if (message.type == MYCO__MEMBER)
-            is_duplicate |= myco__members_detect_duplicate(swim, &message.record);
+        if (!myco__is_duplicate_of(&swim->self.pub, &message.record)) continue;
+        uint64_t own_age_ms = min_u64(myco_swim_uptime_ms(swim), UINT32_MAX);
+        myco__report_duplicate_id(swim, header->generation,
+            (uint64_t)message.record.age_ms + DUPLICATE_AGE_MARGIN_MS >= own_age_ms);
+        is_duplicate = true;
     }
     if (!has_sync_request || !is_duplicate) return;
     myco__begin_datagram(swim);
@@ -276,6 +282,8 @@ static void receive_decrypted(struct myco_swim *swim, const struct myco__swim_pa
                (header.id != decrypted->id || header.generation != decrypted->generation)) {
         reject_datagram(swim, &from->addr,
             "the gossip datagram was encrypted by a node other than its stated sender");
+    } else if (myco_swim_is_checking_copy(swim)) {
+        myco__copy_check_receive(swim, header.id, reader);
     } else if (header.id == swim->self.pub.id) {
         handle_datagram_from_own_id(swim, from, &header, reader);
     } else if (!from->tcp_peer && !myco__is_datagram_welcome(swim, header.id, reader)) {

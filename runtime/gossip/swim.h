@@ -41,9 +41,9 @@ struct myco_swim_events {
     void (*on_member)(
         const struct myco_member *current, const struct myco_member *previous, void *data);
     /* Reports that another process has this node's ID (the data directory was copied or opened
-     * twice). Only the older generation is told or, if they are equal, the process that the other
-     * nodes do not know. Called once per generation. May be NULL. */
-    void (*on_duplicate_id)(uint64_t generation, void *data);
+     * twice). It `has_precedence` unless the two have met directly with equal generations, and it
+     * clearly started later. Precedence is reported once per generation. May be NULL. */
+    void (*on_duplicate_id)(uint64_t generation, bool has_precedence, void *data);
     /* Sends up to MYCO_SWIM_TCP_SIZE_MAX bytes over TCP, to the peer's myco_swim_receive_tcp().
      * Returns false if there is no connection, or the peer does not support this. May be NULL. */
     bool (*send_tcp)(uint64_t peer, struct myco_slice bytes, void *data);
@@ -73,6 +73,11 @@ struct myco_swim;
 struct myco_swim *myco_swim_new(struct myco_env *env, const struct myco_swim_options *options,
     const struct myco_swim_events *events);
 void myco_swim_free(struct myco_swim *swim);
+/* Delays gossip until no other process is known to run with this node's ID (copy_check.c). Call it
+ * right after myco_swim_new(). The family of `previous_addr` is 0 if that address is unknown. */
+void myco_swim_start_copy_check(struct myco_swim *swim, const struct myco_addr *previous_addr);
+bool myco_swim_is_checking_copy(const struct myco_swim *swim);
+uint64_t myco_swim_uptime_ms(const struct myco_swim *swim); /* Excludes that check. */
 /* Handles a datagram. Invalid ones are counted (GOSSIP_REFUSED) and dropped. */
 void myco_swim_receive(
     struct myco_swim *swim, const struct myco_addr *from, struct myco_slice bytes);

@@ -7,6 +7,7 @@
  *   broadcast_queue.c  updates that are piggybacked on other datagrams
  *   sync.c             full-state sync: joining, anti-entropy, reconnecting to dead members
  *   addressing.c       datagrams that are meant for a former owner of this node's address
+ *   copy_check.c       the search for a running original, if the data directory may be a copy
  *   codec.c            the wire format
  *
  * All memory that a peer can cause to be allocated is bounded by the constants below. */
@@ -106,6 +107,13 @@ struct myco__seed {
     uint8_t attempt_count; /* Counts up to MYCO__SEED_JOIN_ATTEMPTS_MAX. */
 };
 
+struct myco__copy_check {
+    uint64_t alias_id; /* The sender's ID in all datagrams, or 0 if no check is in progress. */
+    struct myco_addr original_addr;
+    uint64_t round_end_ms;
+    unsigned silent_rounds;
+};
+
 struct myco_swim {
     struct myco_env *env;
     struct myco_swim_events events;
@@ -140,7 +148,8 @@ struct myco_swim {
     uint64_t early_sync_interval_ms;
     uint64_t sync_rate_window_start_ms; /* The start of the current second, for rate limiting. */
     unsigned sync_records_this_second;
-    /* The highest generation of a duplicate with this node's ID. */
+    struct myco__copy_check copy_check;
+    /* The highest generation of a duplicate with this node's ID that has precedence. */
     uint64_t duplicate_node_generation;
     uint64_t last_warning_ms; /* When a rejected datagram was last logged. */
 
@@ -157,6 +166,9 @@ struct myco_swim {
 
 /* Returns whether to handle a well-formed datagram, whose messages `reader` has (addressing.c). */
 bool myco__is_datagram_welcome(struct myco_swim *swim, uint64_t sender, struct myco_reader reader);
+
+void myco__copy_check_tick(struct myco_swim *swim, uint64_t now_ms);
+void myco__copy_check_receive(struct myco_swim *swim, uint64_t sender, struct myco_reader reader);
 
 /* codec.c */
 
@@ -199,6 +211,9 @@ bool myco__decode_message(struct myco_reader *reader, struct myco__swim_message 
 /* Starts a datagram in swim->out. Run no callback until it is sent, as the buffer is shared. */
 void myco__begin_datagram(struct myco_swim *swim);
 void myco__begin_datagram_with(struct myco_swim *swim, const struct myco__swim_message *message);
+/* Call it at the start, and whenever a member does not seem to hear this node. The member may be
+ * dropping datagrams as replays, because a copy of this node has sent higher counters. */
+void myco__advance_nonce_counter(struct myco_swim *swim);
 void myco__send_udp(struct myco_swim *swim, const struct myco_addr *to);
 void myco__send_via_udp_or_tcp(struct myco_swim *swim, const struct myco__swim_path *path);
 bool myco__send_tcp(struct myco_swim *swim, uint64_t peer); /* False if not connected. */
@@ -218,9 +233,10 @@ struct myco_member myco__member_of_update(const struct myco__member_update *reco
 bool myco__member_is_live(const struct myco__member *member); /* Alive or suspect. */
 bool myco__is_departed_client(enum myco_member_state state, uint64_t generation);
 size_t myco__live_member_count(const struct myco_swim *swim); /* Includes this node. */
-/* If `record` is from another process with this node's ID, reports that and returns true. */
-bool myco__members_detect_duplicate(
-    struct myco_swim *swim, const struct myco__member_update *record);
+void myco__report_duplicate_id(struct myco_swim *swim, uint64_t generation, bool has_precedence);
+/* Returns whether `record` describes another process with the member's ID and generation. */
+bool myco__is_duplicate_of(
+    const struct myco_member *member, const struct myco__member_update *record);
 /* Merges an update. `sync`: it is from a full member list, whose deaths may be outdated. */
 void myco__members_merge(
     struct myco_swim *swim, const struct myco__member_update *record, uint64_t sender, bool sync);

@@ -210,6 +210,8 @@ void myco__sync_init(struct myco_swim *swim, uint64_t now_ms)
 
 void myco__sync_tick(struct myco_swim *swim, uint64_t now_ms)
 {
+    if (now_ms >= swim->join_due_ms && myco_swim_is_checking_copy(swim))
+        myco__copy_check_tick(swim, now_ms);
     if (now_ms >= swim->join_due_ms) {
         contact_seeds(swim);
         /* A cluster that restarts does not look for its client nodes, so they look for it. */

@@ -76,7 +76,7 @@ int node_data_start_rejoin(struct myco *node, struct myco_err *err)
 static bool is_node_data_file(const char *name)
 {
     static const char *const data_files[] = {ADMITTED_MARKER, "node", "cluster", "pledge", "keys",
-        "consensus", "journal", "streams", "progress", "incomplete"};
+        "address", "consensus", "journal", "streams", "progress", "incomplete"};
     for (size_t i = 0; i < sizeof data_files / sizeof *data_files; i++)
         if (strcmp(name, data_files[i]) == 0) return true;
     return strncmp(name, ".tmp", 4) == 0;

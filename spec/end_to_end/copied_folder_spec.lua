@@ -28,7 +28,7 @@ describe("if two nodes use copies of one data directory,", function()
     assert.equal("apples", cluster:pulse("a", "get", "carts", "u:7").out)
   end
 
-  -- Returns the generation and the counter of the first datagram that a node sends.
+  -- Returns the sender's ID, generation and counter from the first datagram that a node sends.
   local function first_datagram_of(name)
     local seed = assert(udp.open { bind = "127.0.0.1:0" })
     start(name, seed.address)
@@ -36,20 +36,14 @@ describe("if two nodes use copies of one data directory,", function()
     process:kill("sigkill")
     process:wait_end()
     seed:close()
-    local generation, counter = string.unpack("<i8i8", assert(datagram), 22)
-    return { generation = generation, counter = counter }
+    local id, generation, counter = string.unpack("<i8i8i8", assert(datagram), 14)
+    return { id = id, generation = generation, counter = counter }
   end
 
-  -- The cluster has three voters, because the copy of a single voter could elect itself before any member responds.
   before_each(function()
     keys = helper.new_folder()
     assert.is_true(os.execute(("umask 077 && head -c 32 /dev/urandom | base64 >'%s/gossip.key'"):format(keys)))
     cluster = clusters.new({ "a", "b", "c" }, { expect = 3, args = { "--key", keys .. "/gossip.key" } })
-    cluster:start { "a", "b", "c" }
-    assert.equal(0, cluster:pulse("a", "septum", "create", "carts").status)
-    assert.equal(0, cluster:pulse("a", "put", "carts", "u:7", "apples").status)
-    assert.equal(0, cluster:stop "a")
-    copy_directory("a", "copy")
   end)
 
   after_each(function()
@@ -58,28 +52,58 @@ describe("if two nodes use copies of one data directory,", function()
     helper.remove(keys)
   end)
 
-  it("the node that starts second exits with an error at each start, and the first keeps running", function()
-    cluster:start { "a" }
-    for _ = 1, 3 do assert_copy_is_rejected "a" end
+  it("their nonces differ even if their stored state does not rule out older members", function()
+    local first = first_datagram_of "new"
+    copy_directory("new", "copy")
+    local original, copy = first_datagram_of "new", first_datagram_of "copy"
+    assert.same({ first.id, original.generation }, { copy.id, copy.generation })
+    assert.is_true(copy.counter - original.counter > 1000000)
   end)
 
-  it("the copy does not tell other members that the original has left", function()
-    cluster:start { "a" }
-    helper.wait_until("b to see the restart", 60, function() return cluster:log("b"):find "a joined.-generation 2" end)
-    local size_before = #cluster:log "b"
-    assert_copy_is_rejected "b"
-    assert.not_matches("a left the cluster", cluster:log("b"):sub(size_before), 1, true)
-  end)
+  describe("in a cluster of three,", function()
+    before_each(function()
+      cluster:start { "a", "b", "c" }
+      assert.equal(0, cluster:pulse("a", "septum", "create", "carts").status)
+      assert.equal(0, cluster:pulse("a", "put", "carts", "u:7", "apples").status)
+      assert.equal(0, cluster:stop "a")
+      copy_directory("a", "copy")
+    end)
 
-  it("they encrypt their gossip with different nonces", function()
-    copy_directory("a", "other")
-    for _, name in ipairs { "b", "c" } do cluster:stop(name, "sigkill") end
-    local first, second = first_datagram_of "copy", first_datagram_of "other"
-    assert.equal(first.generation, second.generation)
-    assert.is_true(math.abs(first.counter - second.counter) > 1000000)
-  end)
+    it("the node that starts second exits with an error at each start, and the first keeps running", function()
+      cluster:start { "a" }
+      for _ = 1, 3 do assert_copy_is_rejected "a" end
+    end)
 
-  it("the nonces start at 1 while there may be older members, which cannot tell the copies apart", function()
-    assert.is_true(first_datagram_of("new").counter < 1000)
+    it("a copy that was taken while the original was running exits, despite its higher generation", function()
+      cluster:start { "a" }
+      helper.remove(cluster.folder .. "/copy.myco")
+      cluster.nodes.a.process:kill("sigstop")
+      copy_directory("a", "copy")
+      cluster.nodes.a.process:kill("sigcont")
+      assert.equal("apples", cluster:pulse("a", "get", "carts", "u:7").out)
+      for _ = 1, 3 do assert_copy_is_rejected "b" end
+    end)
+
+    it("the copy does not tell other members that the original has left", function()
+      cluster:start { "a" }
+      helper.wait_until("b to see the restart", 60, function()
+        return cluster:log("b"):find "a joined.-generation 2"
+      end)
+      local size_before = #cluster:log "b"
+      assert_copy_is_rejected "b"
+      assert.not_matches("a left the cluster", cluster:log("b"):sub(size_before), 1, true)
+    end)
+
+    it("they encrypt their gossip with different nonces", function()
+      copy_directory("a", "other")
+      for _, name in ipairs { "b", "c" } do cluster:stop(name, "sigkill") end
+      -- Without this file, a node sends under its own ID from the start.
+      for _, name in ipairs { "copy", "other" } do
+        assert(os.remove(("%s/%s.myco/address"):format(cluster.folder, name)))
+      end
+      local first, second = first_datagram_of "copy", first_datagram_of "other"
+      assert.same({ first.id, first.generation }, { second.id, second.generation })
+      assert.is_true(math.abs(first.counter - second.counter) > 1000000)
+    end)
   end)
 end)

@@ -3,6 +3,7 @@
 
 #include "consensus/leader/command_submission.h"
 #include "core/common/closing.h"
+#include "gossip/swim.h"
 
 #define LEADER_SEARCH_MS 1000
 
@@ -23,7 +24,7 @@ static bool is_joining(const struct myco_core *core)
                             core->identity.generation > 1 ||
                             (leader && leader != core->identity.id);
     return may_have_streams &&
-           (leader || myco_now_ms(core->env) < core->started_ms + LEADER_SEARCH_MS);
+           (leader || !core->swim || myco_swim_uptime_ms(core->swim) < LEADER_SEARCH_MS);
 }
 
 static int check_state(const struct myco_core *core, enum core_need need, struct myco_err *err)

@@ -87,13 +87,24 @@ static bool log_is_stalled(struct myco_core *core, char *reason, size_t size)
     return true;
 }
 
+/* Returns whether the node cannot get the Raft log, and if so, writes why. */
+static bool lacks_raft_log(struct myco_core *core, char *reason, size_t size)
+{
+    if (core->joined || !core->swim || !myco_swim_is_checking_copy(core->swim))
+        return core_voters_missing(core, reason, size) || log_is_stalled(core, reason, size);
+    snprintf(reason, size,
+        "this node's address has changed, so its data directory may be a copy. It waits while "
+        "other members can reach a process with its identity");
+    return true;
+}
+
 /* Writes what the node is waiting for, or "" if it is ready. */
 static void find_unready_reason(struct myco_core *core, char *reason, size_t size)
 {
     uint32_t members = core->state->members.count, missing;
     *reason = 0;
     if (core_is_client_node(core) && core->joined) return; /* It has no shards to wait for. */
-    if (core_voters_missing(core, reason, size) || log_is_stalled(core, reason, size)) return;
+    if (lacks_raft_log(core, reason, size)) return;
     if (!core->joined || !core->state->cluster) {
         if (!core->state->cluster && core->lifecycle->bootstrap_problem[0])
             snprintf(reason, size, "%s", core->lifecycle->bootstrap_problem);
@@ -179,8 +190,7 @@ void core_update_readiness(struct myco_core *core)
     if (core_check_formed(core, NULL)) update_unformed_message(core);
     if (core->ready || core->failed) return;
     find_unready_reason(core, reason, sizeof reason);
-    bool is_worth_logging = core->joined || core_voters_missing(core, reason, sizeof reason) ||
-                            log_is_stalled(core, reason, sizeof reason);
+    bool is_worth_logging = core->joined || lacks_raft_log(core, reason, sizeof reason);
     uint64_t now_ms = myco_now_ms(core->env);
     if (!*reason) {
         core->ready = true;

@@ -200,6 +200,14 @@ int core_keys_open(struct myco_core *core, struct myco_err *err)
     return 0;
 }
 
+void core_keys_start(struct myco_core *core)
+{
+    /* Any feature of release 0.5.0 shows that no older member remains. */
+    if (myco_keyring_key_count(core->keyring) &&
+        myco_state_feature(core->state, MYCO_FEATURE_GROUP_TAKEOVER))
+        myco_keyring_randomize_counter(core->keyring, myco_random_u64(core->env));
+}
+
 void core_keys_close(struct myco_core *core)
 {
     myco_keyring_free(core->keyring);

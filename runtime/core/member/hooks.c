@@ -36,6 +36,7 @@ static void on_policy_changed(struct myco_core *core, int kind)
 static void after_tick(struct myco_core *core)
 {
     core_keys_tick(core);
+    core_copy_check_tick(core);
     core_small_files_tick(core);
 }
 

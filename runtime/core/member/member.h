@@ -54,7 +54,11 @@ void core_gossip_on_member(
 bool core_gossip_send_via_transport(uint64_t peer, struct myco_slice bytes, void *core);
 void core_gossip_on_peer_down(struct myco_core *core, uint64_t peer, enum myco_down_reason reason);
 
+void core_copy_check_start(struct myco_core *core); /* Call it once gossip is created. */
+void core_on_duplicate_identity(uint64_t generation, bool has_precedence, void *core);
+
 int core_keys_open(struct myco_core *core, struct myco_err *err);
+void core_keys_start(struct myco_core *core); /* Call it with the Raft log open, before gossip. */
 void core_keys_on_ring_changed(struct myco_core *core);
 /* Submits a change of the key ring, without waiting for its commit. `verb` is "install" with a key,
  * or "use" or "remove" with a fingerprint. */

@@ -56,6 +56,7 @@ struct core_membership_state {
     struct myco_last_run_member known_members[MYCO_KNOWN_MEMBERS_MAX]; /* For missing_voters.c. */
     unsigned known_member_count;
 
+    bool must_save_address, is_saved_as_only_member; /* See copied_directory.c. */
     bool is_founder; /* This process took part in the bootstrap of its cluster. */
     struct myco_addr join_addrs[MYCO_JOINS_MAX];
     unsigned join_addr_count;
@@ -76,6 +77,7 @@ void core_topology_on_election(struct myco_core *core, const struct myco_electio
 /* Returns whether this node lacks a route that it needs to serve, and if so, writes why. */
 bool core_is_cut_off(struct myco_core *core, char *reason, size_t size);
 
+void core_copy_check_tick(struct myco_core *core);
 void core_small_files_tick(struct myco_core *core);
 void core_small_files_close(struct myco_core *core);
 void core_keys_close(struct myco_core *core);

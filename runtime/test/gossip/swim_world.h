@@ -75,10 +75,10 @@ static void world_on_member(
     node->suspicions += now->state == MYCO_MEMBER_SUSPECT;
 }
 
-static void world_on_impostor(uint64_t generation, void *data)
+static void world_on_impostor(uint64_t generation, bool has_precedence, void *data)
 {
     struct world_node *node = data;
-    if (generation >= node->generation) node->impostors++;
+    if (generation >= node->generation && has_precedence) node->impostors++;
 }
 
 static void world_on_datagram(const struct myco_addr *from, struct myco_slice bytes, void *data)

@@ -157,13 +157,13 @@ static void test_copied_directory(void)
     myco_keyring_free(receiver);
 }
 
-/* The largest first counter is one step away from a carry into all high bits. */
+/* The largest first counter is one step away from a carry into the high bits. */
 static void test_carry(void)
 {
     struct myco_keyring *sender = ring_of(1, 0), *receiver = ring_of(1, 0);
-    myco_keyring_randomize_counter(sender, UINT64_MAX - 2);
+    myco_keyring_randomize_counter(sender, UINT64_MAX - 4);
     struct myco_buf before = seal(sender, 1, 0), after = seal(sender, 1, 0);
-    ok(counter_of(&before) == INT64_MAX && counter_of(&after) == UINT64_C(1) << 63,
+    ok(counter_of(&after) == counter_of(&before) + 1 && counter_of(&after) == UINT64_C(3) << 62,
         "the counter does not wrap around");
     ok(feed(receiver, &after) == MYCO_DECRYPT_OK && feed(receiver, &before) == MYCO_DECRYPT_OK,
         "datagrams on both sides of a carry are accepted");
@@ -176,17 +176,27 @@ static void test_carry(void)
     myco_keyring_free(receiver);
 }
 
-/* Without random counters, each start of a copy repeats those of the one before. */
-static void test_restarted_copy(void)
+static void test_counter_from_clock(void)
 {
-    struct myco_keyring *original = ring_of(1, 0), *copy = ring_of(1, 0);
-    struct myco_buf own = seal(original, 1, 0), copied = seal(copy, 1, 0);
-    ok(feed(original, &copied) == MYCO_DECRYPT_OK && feed(original, &copied) == MYCO_DECRYPT_OK,
-        "the original receives the datagrams of a restarted copy");
-    myco_buf_free(&own);
-    myco_buf_free(&copied);
+    const uint64_t now_ms = UINT64_C(1800000000000);
+    struct myco_keyring *original = ring_of(1, 0), *copy = ring_of(1, 0), *receiver = ring_of(1, 0);
+    myco_keyring_advance_counter(original, now_ms, myco_hash_mix(1, 0));
+    myco_keyring_advance_counter(copy, now_ms, myco_hash_mix(1, 1));
+    struct myco_buf first = seal(original, 1, 0), copied = seal(copy, 1, 0);
+    ok(llabs((long long)(counter_of(&first) - counter_of(&copied))) > MANY,
+        "copies that start in the same millisecond have different counters");
+    myco_keyring_advance_counter(original, now_ms - 1000, 0);
+    struct myco_buf second = seal(original, 1, 0);
+    ok(counter_of(&second) == counter_of(&first) + 1, "the counter does not follow a clock back");
+    myco_keyring_advance_counter(original, now_ms + 1, 0);
+    struct myco_buf third = seal(original, 1, 0);
+    ok(feed(receiver, &copied) == MYCO_DECRYPT_OK && feed(receiver, &third) == MYCO_DECRYPT_OK,
+        "the original overtakes the counter of its copy");
+    struct myco_buf *datagrams[] = {&first, &second, &third, &copied};
+    for (size_t i = 0; i < 4; i++) myco_buf_free(datagrams[i]);
     myco_keyring_free(original);
     myco_keyring_free(copy);
+    myco_keyring_free(receiver);
 }
 
 int main(void)
@@ -196,6 +206,6 @@ int main(void)
     test_gaps();
     test_copied_directory();
     test_carry();
-    test_restarted_copy();
+    test_counter_from_clock();
     return plan_done();
 }

@@ -174,6 +174,42 @@ static void test_idle_lists(void)
     world_free(world);
 }
 
+static uint64_t first_counter;
+
+static void note_first_counter(const struct myco_addr *to, struct myco_slice bytes)
+{
+    struct myco_reader in = myco_reader((const uint8_t *)bytes.data + 21, 16);
+    (void)to;
+    if (myco_read_u64(&in) == 8 && !first_counter) first_counter = myco_read_u64(&in);
+}
+
+/* Node 3 runs on a copy of the directory of node 2. Their counters are not random, as in a cluster
+ * with older members. The counters' high bits are equal, so the receivers act as those do. */
+static void test_copy_in_mixed_cluster(void)
+{
+    struct world *world = sealed_world(9, 4);
+    world->nodes[3].id = world->nodes[2].id;
+    world->nodes[3].generation = world->nodes[2].generation = 7;
+    world->on_send = note_first_counter;
+    for (unsigned i = 0; i < 3; i++) myco_sim_start(world->sim, i);
+    myco_sim_run_for(world->sim, 10000);
+    uint64_t original_counter = first_counter;
+    myco_sim_pause(world->sim, 2, 5);
+    first_counter = 0;
+    myco_sim_start(world->sim, 3);
+    myco_sim_run_for(world->sim, 4);
+    ok(first_counter > original_counter + 1000000, "a copy repeats no nonce of the original");
+    myco_sim_crash_kind(world->sim, 3, MYCO_SIM_KILL);
+    myco_sim_run_for(world->sim, 10000);
+    ok(metric(world, 0, MYCO_METRIC_GOSSIP_REPLAYED) > 0, "the copy's counter hides the original");
+    uint64_t replayed = metric(world, 0, MYCO_METRIC_GOSSIP_REPLAYED);
+    myco_sim_run_for(world->sim, 10000);
+    is_int(metric(world, 0, MYCO_METRIC_GOSSIP_REPLAYED), replayed, "the original is heard again");
+    is_int(world->nodes[0].deaths + world->nodes[1].deaths + world->nodes[2].deaths, 0,
+        "no member is declared dead meanwhile");
+    end_world(world);
+}
+
 int main(void)
 {
     test_strangers();
@@ -182,5 +218,6 @@ int main(void)
     test_late_joiner();
     test_udp_lost();
     test_idle_lists();
+    test_copy_in_mixed_cluster();
     return plan_done();
 }

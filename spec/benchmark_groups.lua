@@ -48,7 +48,7 @@ return {
   -- These two only show that the other benchmarks still run, so only the gate of scripts/bench/ has them.
   -- Their setup installs each peer that several commands need, because concurrent installations would conflict.
   {
-    name = "benchmarks", minutes = 1.5, is_gate_only = true,
+    name = "benchmarks", minutes = 4.0, is_gate_only = true,
     about = "A short form of each other benchmark of the core",
     setup = "scripts/setup --bench && scripts/tools/valkey install && scripts/tools/nats-server install",
     commands = {
@@ -71,6 +71,7 @@ return {
       { "scripts/bench/jobs -nodes 1 -rounds 1 -jobs 160", report = "\n1 +delay ms " },
       { "scripts/bench/journal '' 1" },
       { "scripts/bench/nats 1 5000", report = "\nrequest, " },
+      { "scripts/bench/previous-release --pairs 1 transport", report = "\n%d of 1 rows " },
       { "scripts/bench/redis 1 getset", report = "\n%d+ goals met" },
       { "scripts/bench/scale 16", background = true },
       { "scripts/bench/slow 1 5000" },

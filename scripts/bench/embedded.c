@@ -5,6 +5,9 @@
  *
  * If HAZELCAST_PIDS is set, the peer is HazelcastMember.java instead of Valkey. It receives
  * requests from file descriptor 3 and replies to file descriptor 4.
+ *
+ * If TAKES_TURNS is set, the peer is this program with another release of the library. A round
+ * starts when a byte arrives from file descriptor 4, and then passes it to file descriptor 3.
  */
 #include <hiredis/hiredis.h>
 #include <math.h>
@@ -49,6 +52,7 @@ static int port, node_count, rounds, time_ms;
 static unsigned key_count;
 static double *zipf_sums;
 static char value[100];
+static bool takes_turns, has_valkey;
 static atomic_bool is_over;
 
 static void check(int status, const struct myco_err *err)
@@ -249,7 +253,7 @@ static void load(struct dataset *dataset)
         if (i % LOAD_BATCH == LOAD_BATCH - 1)
             check(myco_change_many(dataset->septum, puts, LOAD_BATCH, NULL, NULL, &err), &err);
     }
-    if (dataset == &ordered) load_valkey(CACHE_PORT, true);
+    if (dataset == &ordered && has_valkey) load_valkey(CACHE_PORT, true);
 }
 
 static void prepare_zipf(void)
@@ -337,9 +341,25 @@ static void run_hazelcast_round(const char *name, int threads, double *rate, dou
     *cpu_us = (cpu_us_of(hazelcast_pids) - used_us) / calls;
 }
 
+/* Prints one row with the CPU time per call in microseconds. It has no goal, so it returns true. */
+static bool measure_in_turns(const struct operation *operation, int threads)
+{
+    double rate, cpus[ROUNDS_MAX];
+    for (int round = 0; round < rounds; round++) {
+        char turn;
+        if (read(4, &turn, 1) != 1) fail("the other release has exited");
+        run_round(operation, threads, false, &rate, &cpus[round]);
+        if (write(3, &turn, 1) != 1) fail("the other release has exited");
+    }
+    printf("%s, %d thread%s\t%.5f\n", operation->name, threads, threads > 1 ? "s" : "",
+        median(cpus, (size_t)rounds));
+    return true;
+}
+
 /* Prints one row, and returns whether its goals were met. */
 static bool measure(const struct operation *operation, int threads, bool has_goals)
 {
+    if (takes_turns) return measure_in_turns(operation, threads);
     double rates[2][ROUNDS_MAX], cpus[2][ROUNDS_MAX], rate[2], cpu[2];
     for (int round = 0; round < rounds; round++)
         for (int side = 0; side < 2; side++)
@@ -409,13 +429,15 @@ int main(int argc, char **argv)
     key_count = (unsigned)scale * LOAD_BATCH;
     server_pids = argv[8];
     hazelcast_pids = getenv("HAZELCAST_PIDS");
+    takes_turns = getenv("TAKES_TURNS") != NULL;
+    has_valkey = !hazelcast_pids && !takes_turns;
     const struct operation *all = hazelcast_pids ? hazelcast_operations : operations;
     size_t count = (hazelcast_pids ? sizeof hazelcast_operations : sizeof operations) / sizeof *all;
     size_t named = (size_t)argc - FIRST_OPERATION;
     bool is_met = true;
     open_node(argv[1]);
     prepare_zipf();
-    if (!hazelcast_pids) {
+    if (has_valkey) {
         load_valkey(CACHE_PORT, false);
         load_valkey(DURABLE_PORT, false);
     }

@@ -26,7 +26,7 @@ var (
 	directory = flag.String("directory", "", "data directory of the node")
 	port      = flag.Int("port", 0, "first of the ports that embedded_servers.sh describes")
 	size      = flag.Int("size", 1, "number of nodes")
-	postgres  = flag.String("postgres", "", "URL of River's database")
+	postgres  = flag.String("postgres", "", "URL of River's database; without it, only Mycorrizal runs")
 	rounds    = flag.Int("rounds", 5, "number of rounds, of which the median is printed")
 	jobs      = flag.Int("jobs", 16000, "jobs per round")
 	payload   = make([]byte, 100)
@@ -182,12 +182,19 @@ func main() {
 	flag.Parse()
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
-	node, valkeyQueue, postgresQueue := openNode(ctx), valkey(), riverQueue(ctx, *postgres)
+	node := openNode(ctx)
+	// A queue is in one shard. Different names vary whether this node is its primary.
+	ourQueue := func(round int) queue { return embedded(ctx, node.Queue(fmt.Sprint("bench", round))) }
+	if *postgres == "" {
+		for round := range *rounds {
+			measure(ctx, ourQueue(round))
+		}
+		return
+	}
+	valkeyQueue, postgresQueue := valkey(), riverQueue(ctx, *postgres)
 	var results [3][3][]float64 // By figure and by system.
 	for round := range *rounds {
-		// A queue is in one shard. Different names vary whether this node is its primary.
-		ours := embedded(ctx, node.Queue(fmt.Sprint("bench", round)))
-		for system, q := range []queue{ours, valkeyQueue, postgresQueue} {
+		for system, q := range []queue{ourQueue(round), valkeyQueue, postgresQueue} {
 			for figure, value := range measure(ctx, q) {
 				results[figure][system] = append(results[figure][system], value)
 			}

@@ -108,7 +108,8 @@ end
 ---@type sizes.row[]
 return {
   {
-    name = "restart", size = 500, is_stored = true, create = septa_with(64), count = count_septa, stall_ms_max = 100,
+    name = "restart", size = 500, small_runs = 3, is_stored = true, create = septa_with(64), count = count_septa,
+    stall_ms_max = 100,
   },
   {
     -- The load's septum is the 1,024th.

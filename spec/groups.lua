@@ -123,7 +123,7 @@ local groups <const> = {
     name = "coverage", minutes = 43.5,
     about = "Runs the core's tests with counters, and fails if coverage has fallen",
     includes = "core sweeps cluster pulse backup backup-slow", -- As spec/coverage/tests.txt lists them.
-    commands = { { "scripts/testing/coverage --check" } },
+    commands = { { "scripts/testing/coverage --check", tap = true } },
   },
   {
     name = "core", minutes = 1.5, about = "The slow C tests and Lua unit tests",

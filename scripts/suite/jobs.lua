@@ -28,6 +28,7 @@ local TSAN_OPTIONS <const> = "TSAN_OPTIONS=die_after_fork=0 "
 -- scripts/testing/coverage sets TEST_PRESET, which replaces the build of the C tests, the specs and the simulator.
 local PRESET <const> = os.getenv "TEST_PRESET" or "debug"
 local DEBUG <const> = ("SPEC_BUILD=build/%s "):format(PRESET)
+local TIMEOUT <const> = PRESET == "coverage" and 2400 or 1200 -- Counters make a test slower.
 
 ---@class suite.test: suite.job
 ---@field builds table<string, string>? The targets that the job needs, by the name of the build.
@@ -158,7 +159,9 @@ function M.list(groups)
   local jobs <const> = {}
   for _, section in ipairs(M.SECTIONS) do
     LIST[section](function(name, command, format, builds)
-      jobs[#jobs + 1] = { name = name, section = section, command = command, format = format, builds = builds }
+      jobs[#jobs + 1] = {
+        name = name, section = section, command = command, format = format, builds = builds, timeout = TIMEOUT,
+      }
       return jobs[#jobs]
     end, groups)
   end

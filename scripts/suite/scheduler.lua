@@ -16,14 +16,12 @@ local M <const> = {}
 ---@field background boolean?
 ---@field format suite.format? How the output reports results (default: the exit status is the only result).
 ---@field pattern string? For the format "report".
----@field timeout integer? In seconds. The timeout only detects hangs.
+---@field timeout integer In seconds. The timeout only detects hangs.
 ---@field group suite.group? A build has none.
 ---@field log string? The file that receives the output.
 ---@field status integer? The exit status, once the job has finished.
 ---@field seconds number?
 ---@field cpu_seconds number? Excludes servers that detach from their parent.
-
-local TIMEOUT <const> = os.getenv "TEST_PRESET" == "coverage" and 2400 or 1200 -- Counters make a test slower.
 
 --- The status of a job that did not run because one of its needs failed.
 M.NOT_RUN = -1
@@ -33,7 +31,7 @@ M.NOT_RUN = -1
 ---@return uv.uv_process_t
 local function start(job, on_exit)
   local log <const> = assert(uv.fs_open(job.log, "w", tonumber("644", 8)))
-  local args <const> = { "-k", "10", tostring(job.timeout or TIMEOUT) }
+  local args <const> = { "-k", "10", tostring(job.timeout) }
   if job.background then table.move({ "chrt", "--idle", "0" }, 1, 3, #args + 1, args) end
   local script <const> = ("(%s); status=$?; times >%q; exit $status"):format(job.command, job.log .. ".cpu")
   table.move({ "bash", "-o", "pipefail", "-c", script }, 1, 5, #args + 1, args)

@@ -78,7 +78,9 @@ describe("the test runner's scheduler", function()
     finally(function() helper.remove(folder) end)
     return helper.run_program { "lua5.4", "-e", ([[
       local jobs = %s
-      for i, job in ipairs(jobs) do job.log, job.needs = %q .. i, { jobs[job.after] } end
+      for i, job in ipairs(jobs) do
+        job.log, job.needs, job.timeout = %q .. i, { jobs[job.after] }, job.timeout or 60
+      end
       require("scripts.suite.scheduler").run(jobs, { foreground = 2, background = 1 }, function(job)
         io.write(job.name, "=", job.status, " ")
       end)]]):format(jobs, folder .. "/") }.out

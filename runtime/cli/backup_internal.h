@@ -49,8 +49,3 @@ typedef int (*backup_segment_cb)(
 /* Reads every segment of the manifest's streams. Returns the callback's last result. */
 int backup_read_segments(struct backup_store *store, const struct myco_manifest *manifest,
     backup_segment_cb cb, void *data);
-
-/* Fails with ENOTFOUND if a septum lacks a data object. With `skip_missing`, it instead empties
- * each such septum (or stream that lacks a segment) in the manifest, and lists it on stderr. */
-int backup_check_missing_objects(struct backup_store *store, struct myco_manifest *manifest,
-    bool skip_missing, struct myco_err *err);

@@ -11,7 +11,7 @@
 #include <stdio.h>
 #include <time.h>
 
-#include "cli/renew_certificate.h"
+#include "cli/init_and_token.h"
 #include "node/secret_files.h"
 
 #define NEXT_CA_KEY_FILE "ca.next.key"

@@ -51,3 +51,11 @@ size_t myco_command_names(const char *group, struct myco_command_names *words);
 bool myco_command_print_group_help(const char *group);
 /* Reports an unknown command, and suggests the closest name. Returns the exit status. */
 int myco_command_report_unknown(int count, char **words);
+
+/* ── Shell completion. The scripts pulse/complete.bash, .zsh and .fish call the program for it. ── */
+
+/* Prints the completion script for a shell to source. Returns the exit status. */
+int myco_print_completion_script(const char *shell);
+/* Prints the completions of the last of `words`, which exclude the program name. Each line has a
+ * candidate, and optionally a tab and a description. The line "/" requests path completion. */
+int myco_print_completions(int count, char **words);

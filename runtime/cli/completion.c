@@ -1,5 +1,4 @@
 /* Completes a `mycorrizal` command line from the tables of commands and options. */
-#include "cli/completion.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -1,5 +1,5 @@
 /* Reports the value and source of each option of a running node, for `pulse config`. */
-#include "cli/effective_config.h"
+#include "cli/run.h"
 
 #include <string.h>
 

@@ -11,8 +11,6 @@
 #include "base/aes_gcm.h"
 #include "base/certificate_authority.h"
 #include "base/parse_units.h"
-#include "cli/keygen.h"
-#include "cli/renew_certificate.h"
 #include "node/secret_files.h"
 
 #define DEFAULT_TOKEN_TTL "1h"

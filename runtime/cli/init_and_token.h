@@ -1,7 +1,8 @@
-/* The commands `init` and `token`, and the certificate enrolment of `run --token`. They create the
- * certificates with which the nodes of a cluster authenticate each other. */
+/* What `init`, `token`, `keygen`, `renew`, `ca` and the enrolment of `run --token` share. They create
+ * the certificates and keys with which the nodes of a cluster authenticate each other. */
 #pragma once
 
+#include "cli/command.h"
 #include "cli/options.h"
 
 void get_node_name(const char *given_name, char *name, size_t size); /* NULL: the host name */
@@ -16,3 +17,13 @@ void myco_find_tls_directory(struct myco_run_options *options);
 struct myco_enrolment;
 int myco_request_certificate(const char *join, const char *token, const char *name,
     struct myco_slice request, struct myco_enrolment *enrolment, struct myco_err *err);
+
+/* Writes a secret and a newline to stdout. If stdout is a file, first makes it accessible only to
+ * its owner, regardless of the umask. Fails with EDENIED if another user owns the file, or EIO. */
+int myco_print_secret(const char *secret, struct myco_err *err);
+
+/* Renews node.pem, and admin.token if it exists, with the CA key in the same directory. */
+int myco_renew_tls_directory(const char *dir, struct myco_err *err);
+
+/* If *dir is NULL, sets it to the only ./NAME.tls that contains `file`. The caller frees it. */
+int myco_choose_tls_directory(char **dir, const char *file, struct myco_err *err);

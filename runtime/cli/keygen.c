@@ -1,5 +1,5 @@
 /* The command `keygen`, and the safe printing of generated secrets. */
-#include "cli/keygen.h"
+#include "cli/init_and_token.h"
 
 #include <errno.h>
 #include <stdio.h>

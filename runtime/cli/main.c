@@ -6,7 +6,6 @@
 #include "base/descriptors.h"
 #include "bridge/bridge.h"
 #include "cli/command.h"
-#include "cli/completion.h"
 #include "dependency_versions.h"
 #include "module_commands.h"
 

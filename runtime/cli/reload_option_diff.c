@@ -1,11 +1,10 @@
 /* Reloads the configuration: compares the running options with reread ones, on the node's loop. */
-#include "cli/reload_option_diff.h"
+#include "cli/run.h"
 
 #include <stdio.h>
 #include <string.h>
 
 #include "cli/init_and_token.h"
-#include "cli/service_status.h"
 #include "node/apply_reload.h"
 #include "node/call.h"
 #include "node/secret_files.h"

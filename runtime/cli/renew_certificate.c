@@ -1,6 +1,5 @@
 /* Renews a node's certificate, with a local CA key or from a running node in exchange for a token.
  * Each certificate gets a new private key, so that renewing also recovers from a leak. */
-#include "cli/renew_certificate.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -17,11 +17,8 @@
 #include "base/json.h"
 #include "base/mem.h"
 #include "bridge/bridge.h"
-#include "cli/effective_config.h"
 #include "cli/environment_variables.h"
 #include "cli/init_and_token.h"
-#include "cli/reload_option_diff.h"
-#include "cli/service_status.h"
 #include "node/node.h"
 #include "node/object_store_open.h"
 #include "node/seed_addresses.h"
@@ -129,6 +126,12 @@ static int check_node_options(const struct myco_options *options, struct myco_er
 {
     int rc = options->store ? node_store_check(options->store, err) : 0;
     return rc ? rc : myco_join_check_all(options->join, options->store, options->no_lua != 0, err);
+}
+
+void myco_report_service_status(enum myco_os_service_state state, const char *status)
+{
+    char error[MYCO_OS_SERVICE_ERROR_MAX];
+    if (!myco_os_service_notify(state, status, error)) fprintf(stderr, "mycorrizal: %s\n", error);
 }
 
 static void reload_config(struct myco *node, struct run_context *program)

@@ -49,29 +49,27 @@ static uint64_t unix_time_s(void)
     return (uint64_t)time(NULL);
 }
 
-/* The contents of the files that `init` creates. All are generated before any is written, so that a
- * failure to generate one leaves the directory unchanged. */
-struct credentials {
-    struct myco_buf ca_key, ca_cert, node_key, node_cert, gossip_key, admin_token;
-};
+/* The files that `init` creates. All are generated before any is written, so that a failure to
+ * generate one leaves the directory unchanged. */
+enum { CA_KEY, CA_CERT, NODE_KEY, NODE_CERT, GOSSIP_KEY, ADMIN_TOKEN, FILE_COUNT };
+static const char *const file_names[FILE_COUNT] = {
+    "ca.key", "ca.pem", "node.key", "node.pem", "gossip.key", "admin.token"};
 
-static int generate_credentials(
-    struct credentials *credentials, const char *name, struct myco_err *err)
+static int generate_credentials(struct myco_buf *files, const char *name, struct myco_err *err)
 {
     struct myco_buf request = {0};
     struct myco_ca *ca = NULL;
-    int rc = myco_ca_key_new(&credentials->ca_key, err);
+    int rc = myco_ca_key_new(&files[CA_KEY], err);
     if (rc == 0)
-        rc = myco_ca_new(
-            myco_buf_as_slice(&credentials->ca_key), unix_time_s(), &credentials->ca_cert, err);
+        rc = myco_ca_new(myco_buf_as_slice(&files[CA_KEY]), unix_time_s(), &files[CA_CERT], err);
     if (rc == 0)
-        rc = myco_ca_open(myco_buf_as_slice(&credentials->ca_cert),
-            myco_buf_as_slice(&credentials->ca_key), &ca, err);
-    if (rc == 0) rc = myco_ca_key_new(&credentials->node_key, err);
-    if (rc == 0) rc = myco_ca_create_csr(myco_buf_as_slice(&credentials->node_key), &request, err);
+        rc = myco_ca_open(
+            myco_buf_as_slice(&files[CA_CERT]), myco_buf_as_slice(&files[CA_KEY]), &ca, err);
+    if (rc == 0) rc = myco_ca_key_new(&files[NODE_KEY], err);
+    if (rc == 0) rc = myco_ca_create_csr(myco_buf_as_slice(&files[NODE_KEY]), &request, err);
     if (rc == 0)
         rc = myco_ca_sign(
-            ca, myco_buf_as_slice(&request), name, unix_time_s(), &credentials->node_cert, err);
+            ca, myco_buf_as_slice(&request), name, unix_time_s(), &files[NODE_CERT], err);
     struct myco_cipher_key key;
     char text[MYCO_TICKET_TEXT_SIZE_MAX];
     struct myco_ticket admin_ticket = {.kind = MYCO_TICKET_LOGIN,
@@ -80,10 +78,10 @@ static int generate_credentials(
         .name = "admin"};
     if (rc == 0) rc = myco_ticket_write(ca, &admin_ticket, text, err);
     if (rc == 0) {
-        myco_buf_printf(&credentials->admin_token, "%s\n", text);
+        myco_buf_printf(&files[ADMIN_TOKEN], "%s\n", text);
         myco_cipher_key_random(&key);
         myco_cipher_key_format(&key, text);
-        myco_buf_printf(&credentials->gossip_key, "%s\n", text);
+        myco_buf_printf(&files[GOSSIP_KEY], "%s\n", text);
         myco_wipe(&key, sizeof key);
     }
     myco_wipe(text, sizeof text);
@@ -93,21 +91,15 @@ static int generate_credentials(
 }
 
 static int write_credential_files(
-    const struct credentials *credentials, const char *dir, struct myco_err *err)
+    const struct myco_buf *files, const char *dir, struct myco_err *err)
 {
-    const struct {
-        const char *name;
-        const struct myco_buf *bytes;
-    } files[] = {{"ca.key", &credentials->ca_key}, {"ca.pem", &credentials->ca_cert},
-        {"node.key", &credentials->node_key}, {"node.pem", &credentials->node_cert},
-        {"gossip.key", &credentials->gossip_key}, {"admin.token", &credentials->admin_token}};
     int rc = 0;
-    for (size_t i = 0; i < sizeof files / sizeof *files; i++)
-        if (myco_secret_exists(dir, files[i].name))
+    for (size_t i = 0; i < FILE_COUNT; i++)
+        if (myco_secret_exists(dir, file_names[i]))
             return myco_err(err, MYCO_EEXISTS, "%s/%s already exists: choose another --dir", dir,
-                files[i].name);
-    for (size_t i = 0; i < sizeof files / sizeof *files && rc == 0; i++)
-        rc = myco_secret_create(dir, files[i].name, myco_buf_as_slice(files[i].bytes), err);
+                file_names[i]);
+    for (size_t i = 0; i < FILE_COUNT && rc == 0; i++)
+        rc = myco_secret_create(dir, file_names[i], myco_buf_as_slice(&files[i]), err);
     return rc;
 }
 
@@ -142,22 +134,20 @@ static int check_name_length(const char *name, struct myco_err *err)
 static int init_command(int argc, char **argv, struct myco_err *err)
 {
     struct init_options options = {0};
-    struct credentials credentials = {{0}};
+    struct myco_buf files[FILE_COUNT] = {{0}};
     char name[MYCO_CA_NAME_MAX + 1] = "", default_dir[MYCO_CA_NAME_MAX + 8];
     int status = myco_command_parse(&myco_init_command, &options, argc, argv, NULL, err);
     if (status == 0) {
         get_node_name(options.name, name, sizeof name);
         snprintf(default_dir, sizeof default_dir, "%s.tls", name);
         const char *target_dir = options.dir ? options.dir : default_dir;
-        if (check_name_length(options.name, err) || generate_credentials(&credentials, name, err) ||
-            write_credential_files(&credentials, target_dir, err))
+        if (check_name_length(options.name, err) || generate_credentials(files, name, err) ||
+            write_credential_files(files, target_dir, err))
             status = myco_perror(err);
         else
             print_next_steps(target_dir, name);
     }
-    struct myco_buf *buffers[] = {&credentials.ca_key, &credentials.ca_cert, &credentials.node_key,
-        &credentials.node_cert, &credentials.gossip_key, &credentials.admin_token};
-    for (size_t i = 0; i < sizeof buffers / sizeof *buffers; i++) myco_secret_free(buffers[i]);
+    for (size_t i = 0; i < FILE_COUNT; i++) myco_secret_free(&files[i]);
     myco_options_release(init_option_table, &options);
     return status;
 }

@@ -17,7 +17,7 @@ set(MYCO_SOURCES_PER_OPERATION
 # the disk, OpenSSL or the host's callbacks.
 set(MYCO_SOURCES_RARELY_RUN
   ".*invariants" "wire/feature" "net/(accept_|call_connections|cert_|enrol|gossip_key|peer\\.|refuse|tls\\.)"
-  "route/(detour|flow_control|path_switch|session|topology_links)" "wire/link_frames" "env/(file_ops|uv_disk|uv_file)"
+  "route/(detour|flow_control|path_switch|session|topology_links)" "wire/link_frames" "env/(file_ops|uv_disk)"
   "store/journal_(loss_check|recover|scrub|segment|snapshot|spill)" "store/shard_fence_epochs"
   "store/shard_(compare|full_sync|large_write|members|partial_copy|recover|snapshot|state_codec|streaming_snapshot)"
   "stream/(consumer_group_codec|segment_file)"

@@ -4,7 +4,7 @@
 
 #include "base/assert.h"
 #include "consensus/state/policy_msgpack.h"
-#include "core/inspect/trace_subscriptions.h"
+#include "core/inspect/inspect_internal.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t size)
 {

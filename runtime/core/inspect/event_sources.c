@@ -10,7 +10,6 @@
 #include "consensus/leader/bootstrap_expected_nodes.h"
 #include "core/common/event_log.h"
 #include "core/election/election.h"
-#include "core/inspect/event_sources_internal.h"
 #include "core/inspect/inspect_internal.h"
 #include "core/inspect/status.h"
 #include "core/member/loop_lag_and_slow_node.h"

@@ -3,7 +3,6 @@
 
 #include "core/common/event_log.h"
 #include "core/inspect/event_sources.h"
-#include "core/inspect/event_sources_internal.h"
 #include "core/inspect/inspect_internal.h"
 
 static void open_component(struct myco_core *core)

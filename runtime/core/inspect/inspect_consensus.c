@@ -4,7 +4,6 @@
 #include "consensus/state/policy_msgpack.h"
 #include "core/common/event_log.h"
 #include "core/inspect/event_sources.h"
-#include "core/inspect/event_sources_internal.h"
 #include "core/inspect/inspect_internal.h"
 #include "core/member/member.h"
 #include "core/stream/segment_handover.h"

@@ -1,6 +1,5 @@
 /* Traces where a message on a subject would go: to which nodes, with what latency, and to which
  * subscriptions. Nothing is published, but the queries travel on the same channel as messages. */
-#include "core/inspect/trace_subscriptions.h"
 
 #include "consensus/state/policy_msgpack.h"
 #include "core/inspect/inspect_internal.h"

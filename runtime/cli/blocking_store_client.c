@@ -4,7 +4,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/assert.h"
 #include "base/mem.h"
 #include "env/wakeup.h"
 #include "node/store_key_file.h"
@@ -126,17 +125,13 @@ int backup_read_owner(struct backup_store *store, uint64_t *cluster, struct myco
 int backup_store_open(
     struct backup_store *store, const char *url, const char *key_file, struct myco_err *err)
 {
-    struct myco_addr loopback, bound;
     struct myco_store_keys keys;
     memset(store, 0, sizeof *store);
     int rc = key_file ? node_store_keys_read(key_file, &store->log, &keys, err) : 0;
     if (rc == 0) rc = myco_loop_open(&store->loop, err);
     if (rc) return rc;
     store->has_loop = true;
-    rc = myco_addr_parse(&loopback, "127.0.0.1:0", NULL);
-    MYCO_ASSERT(rc == 0);
-    rc = myco_uv_env_open(
-        &store->env, &store->loop, &loopback, &bound, &store->log, &store->metrics, err);
+    rc = myco_uv_env_open(&store->env, &store->loop, NULL, NULL, &store->log, &store->metrics, err);
     if (rc == 0)
         rc = node_store_open(&store->node_store, &store->loop, myco_uv_env(store->env), url, err);
     if (rc == 0 && key_file)

@@ -7,7 +7,6 @@
 #include <string.h>
 #include <uv.h>
 
-#include "base/assert.h"
 #include "base/json.h"
 #include "base/mem.h"
 #include "cli/command.h"
@@ -469,18 +468,15 @@ static void close_resources(struct recover_context *recover)
 
 static int recover_command(int argc, char **argv, struct myco_err *err)
 {
-    struct myco_addr loopback, bound;
     struct recover_context *recover = myco_alloc(sizeof *recover);
     int rc = parse_arguments(recover, argc, argv, err);
     if (rc == 0) rc = myco_loop_open(&recover->loop, err);
     if (rc == 0) {
-        rc = myco_addr_parse(&loopback, "127.0.0.1:0", NULL);
-        MYCO_ASSERT(rc == 0);
         rc = myco_os_check_access(recover->data_dir, MYCO_OS_READ | MYCO_OS_WRITE);
         if (rc) rc = myco_err(err, MYCO_ENOTFOUND, "%s", strerror(-rc));
         if (rc == 0)
-            rc = myco_uv_env_open(&recover->env, &recover->loop, &loopback, &bound, &recover->log,
-                &recover->metrics, err);
+            rc = myco_uv_env_open(
+                &recover->env, &recover->loop, NULL, NULL, &recover->log, &recover->metrics, err);
         if (rc == 0) rc = recover_cluster(recover, err);
         if (rc) fprintf(stderr, "mycorrizal: recover %s: %s\n", recover->data_dir, err->message);
         rc = rc ? MYCO_EXIT_FAILED : MYCO_EXIT_OK;

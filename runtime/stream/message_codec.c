@@ -67,11 +67,6 @@ uint64_t myco_offset_from_key(uint8_t kind, struct myco_slice key)
     return offset;
 }
 
-void myco_entry_key(uint64_t offset, uint8_t key[MYCO_ENTRY_KEY_SIZE])
-{
-    myco_offset_key(MYCO_ENTRY_KIND, offset, key);
-}
-
 uint64_t myco_entry_offset_from_key(struct myco_slice key)
 {
     return myco_offset_from_key(MYCO_ENTRY_KIND, key);

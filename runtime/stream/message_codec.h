@@ -21,9 +21,8 @@ void myco_entry_write(const struct myco_stream_entry *entry, struct myco_buf *ou
 /* Decodes an entry, whose fields point into `bytes`. Returns false if it is malformed. */
 bool myco_entry_read(struct myco_slice bytes, struct myco_stream_entry *entry);
 
-void myco_entry_key(uint64_t offset, uint8_t key[MYCO_ENTRY_KEY_SIZE]);
 /* Returns the offset in a message's key, or 0 if it is another kind of key. */
 uint64_t myco_entry_offset_from_key(struct myco_slice key);
-/* Build and parse keys of message metadata: like a message's key, with `kind` in place of 'm'. */
+/* Build and parse the key of a message (`kind` is MYCO_ENTRY_KIND), or of its metadata. */
 struct myco_slice myco_offset_key(uint8_t kind, uint64_t offset, uint8_t key[MYCO_ENTRY_KEY_SIZE]);
 uint64_t myco_offset_from_key(uint8_t kind, struct myco_slice key);

@@ -199,9 +199,8 @@ static int log_append(struct core_partition *partition, struct core_token *token
         struct myco_stream_entry entry = make_entry(request, i, now_ms);
         size_t old_size = encoded_entries.size;
         myco_entry_write(&entry, &encoded_entries);
-        myco_entry_key(partition->next + i, keys[i]);
         writes[i] = (struct myco_write){.op = MYCO_OP_PUT,
-            .key = myco_bytes(keys[i], MYCO_ENTRY_KEY_SIZE),
+            .key = myco_offset_key(MYCO_ENTRY_KIND, partition->next + i, keys[i]),
             .value = myco_bytes(NULL, encoded_entries.size - old_size),
             .if_absent = true};
     }

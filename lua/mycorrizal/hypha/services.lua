@@ -46,23 +46,28 @@ local function address_of(node, options)
   return ("%s:%d"):format(node.listen:match("^(.*):%d+$"), options.port)
 end
 
+local function call_check(self, check)
+  local ok, healthy, code = handlers.call(self, check)
+  -- A raised error is already logged. A returned message is logged when it changes.
+  local reason <const> = not ok and code ~= "ELUA" and code ~= "ECANCELED" and healthy or nil
+  if reason and reason ~= self.reason then core.report(("%s: the health check failed: %s"):format(self, reason)) end
+  self.reason = reason
+  return ok and healthy and true or false
+end
+
 -- A function reports health by its result, and a URL by a status from 200 to 399.
-local function look(self, check)
-  if type(check) == "function" then
-    local ok, healthy, code = handlers.call(self, check)
-    -- A raised error is already logged. A returned message is logged when it changes.
-    local reason <const> = not ok and code ~= "ELUA" and code ~= "ECANCELED" and healthy or nil
-    if reason and reason ~= self.reason then core.report(("%s: the health check failed: %s"):format(self, reason)) end
-    self.reason = reason
-    return ok and healthy and true or false
+local function new_health_check(check)
+  if type(check) == "function" then return function(self) return call_check(self, check) end end
+  local http <const> = require "mycorrizal.io.http"
+  return function()
+    local response <const> = http.request("GET", check)
+    return response ~= nil and response.status >= 200 and response.status < 400
   end
-  local response = require("mycorrizal.io.http").request("GET", check)
-  return response ~= nil and response.status >= 200 and response.status < 400
 end
 
 local function watch(self, check, every)
   while self.held do
-    self:health(look(self, check))
+    self:health(check(self))
     task.sleep(every)
   end
 end
@@ -81,14 +86,14 @@ function M.advertise(node, name, options)
   check_offer(options)
   lists.check("tags", options.tags)
   text.duration_ms(options.every or CHECK_EVERY, "every")
-  if type(options.check) == "string" then require "mycorrizal.io.http" end -- A failure here reaches the caller.
+  local check <const> = options.check and new_health_check(options.check)
   local held, message, code = core.advertise(
     node.handle, name, address_of(node, options), options.version, table.concat(options.tags or {}, ","))
   if not held then return nil, message, code end
   local self = resources.track(setmetatable({ node = node, name = name, held = held, healthy = true }, Service))
-  if options.check then
+  if check then
     self:health(false)
-    self.checking = handlers.start(self, watch, self, options.check, options.every or CHECK_EVERY)
+    self.checking = handlers.start(self, watch, self, check, options.every or CHECK_EVERY)
   end
   return self
 end

@@ -40,7 +40,7 @@ Nodosum.__tostring = function() return "nodosum" end
 ---@class myco.election
 ---@field name string Name of the election.
 ---@field state myco.election_state Last known state of the election.
----@field private held userdata?
+---@field private handle userdata?
 ---@field private work myco.task? of on_gained
 ---@field private has_resigned boolean?
 ---@field private stop_timer fun()?
@@ -53,20 +53,20 @@ Election.__tostring = function(self) return ("election of %s"):format(self.name)
 -- The resource can be released before the task starts. Then only a candidate's loss of leadership is still reported.
 local function start(resource, handler, state)
   return handler and util_handler.start(resource, function()
-    if resource.held or state.held == false then util_handler.notify(resource, handler, state) end
+    if resource.handle or state.held == false then util_handler.notify(resource, handler, state) end
   end)
 end
 
 -- A leader whose work has failed would lead and do nothing. So it withdraws, and is a candidate again after a delay.
 local function step_down(election, delay_ms)
-  core.release(election.held)
-  election.held, election.has_resigned = nil, true
+  core.release(election.handle)
+  election.handle, election.has_resigned = nil, true
   election:report_lost()
   election.stop_timer = loop.after(delay_ms, function()
     if not core.is_open(election.node.handle) then return end
-    local held <const>, message <const> = election.enter()
-    election.held, election.has_resigned = held, nil
-    if not held then core.report(("%s: cannot become a candidate again: %s"):format(election, message)) end
+    local handle <const>, message <const> = election.enter()
+    election.handle, election.has_resigned = handle, nil
+    if not handle then core.report(("%s: cannot become a candidate again: %s"):format(election, message)) end
   end)
 end
 
@@ -141,9 +141,9 @@ function Nodosum:campaign(name, handlers, options)
     return core.campaign(
       self.node.handle, name, priority, labels, cooldown_ms, function(state) on_state(election, state) end)
   end
-  local held, message, code = election.enter()
-  if not held then return nil, message, code end
-  election.held = held
+  local handle, message, code = election.enter()
+  if not handle then return nil, message, code end
+  election.handle = handle
   return resources.track(election)
 end
 
@@ -151,9 +151,9 @@ end
 function Election:resign()
   resources.untrack(self)
   if self.work then self.work:cancel() end
-  if self.held then core.release(self.held) end
+  if self.handle then core.release(self.handle) end
   if self.stop_timer then self.stop_timer() end
-  self.work, self.held, self.has_resigned = nil, nil, true
+  self.work, self.handle, self.has_resigned = nil, nil, true
   self.state = { name = self.name, held = false, epoch = self.state.epoch, leader = "" }
 end
 
@@ -176,7 +176,7 @@ Election.__close = Election.resign
 --- An observer of elections, as `nodosum:observe()` returns it.
 ---@class myco.observer
 ---@field private name string
----@field private held userdata?
+---@field private handle userdata?
 local Observer <const> = { reports_leaders = true }
 Observer.__index = Observer
 Observer.__tostring = function(self) return ("observer of %s"):format(self.name) end
@@ -191,17 +191,17 @@ Observer.__tostring = function(self) return ("observer of %s"):format(self.name)
 ---@return string? code
 function Nodosum:observe(name, handler)
   local observer <const> = setmetatable({ node = self.node, name = name, handler = handler }, Observer)
-  local held, message, code = core.observe(self.node.handle, name, function(state) start(observer, handler, state) end)
-  if not held then return nil, message, code end
-  observer.held = held
+  local handle, message, code = core.observe(self.node.handle, name, function(state) start(observer, handler, state) end)
+  if not handle then return nil, message, code end
+  observer.handle = handle
   return resources.track(observer)
 end
 
 --- Stops the observer.
 function Observer:close()
   resources.untrack(self)
-  if self.held then core.release(self.held) end
-  self.held = nil
+  if self.handle then core.release(self.handle) end
+  self.handle = nil
 end
 
 Observer.__close = Observer.close

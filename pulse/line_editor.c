@@ -3,7 +3,8 @@
  * read() returns that to Lua.
  *
  * Do not use libedit's readline emulation here. Its rl_callback_read_char() writes through
- * rl_line_buffer after it has reallocated that buffer for a long line. */
+ * rl_line_buffer after it has reallocated that buffer for a long line. Do not set
+ * EL_SIGNAL either, because libedit passes each signal on to the whole process group. */
 #include "line_editor.h"
 
 #include <histedit.h>
@@ -88,7 +89,6 @@ static void init_editor(lua_State *L)
     history(editor.history, &event, H_SETSIZE, INT_MAX);
     el_set(editor.line, EL_HIST, history, editor.history);
     el_set(editor.line, EL_PROMPT, get_prompt);
-    el_set(editor.line, EL_SIGNAL, 1);
     bind_keys(editor.line);
 }
 
@@ -98,13 +98,19 @@ static void write_terminal_escape(const char *sequence)
     fflush(stdout);
 }
 
+static void enter_editing_mode(void)
+{
+    write_terminal_escape(PASTE_MODE_ON);
+    el_set(editor.line, EL_UNBUFFERED, 1);
+}
+
 /* start(prompt) shows the prompt, and puts the terminal into editing mode. */
 static int line_start_editing(lua_State *L)
 {
     snprintf(editor.prompt, sizeof editor.prompt, "%s", luaL_checkstring(L, 1));
     init_editor(L);
-    write_terminal_escape(PASTE_MODE_ON);
-    el_set(editor.line, EL_UNBUFFERED, 1);
+    if (!editor.started)
+        myco_os_terminal_catch_signals(enter_editing_mode, PASTE_MODE_ON, PASTE_MODE_OFF);
     editor.started = true;
     return 0;
 }
@@ -114,6 +120,7 @@ static void stop_editing(void)
     if (!editor.started) return;
     el_set(editor.line, EL_UNBUFFERED, 0);
     write_terminal_escape(PASTE_MODE_OFF);
+    myco_os_terminal_release_signals();
     editor.started = editor.pasting = false;
 }
 
@@ -172,6 +179,7 @@ static int read_paste(lua_State *L)
 static int line_read(lua_State *L)
 {
     if (!editor.started) return 0;
+    el_resize(editor.line);
     if (editor.pasting) return read_paste(L);
     int char_count = 0;
     const wchar_t *text = el_wgets(editor.line, &char_count);

@@ -143,6 +143,7 @@ bool myco_cipher_key_parse(struct myco_cipher_key *key, struct myco_slice text)
 
 bool myco_hash_password(struct myco_slice secret, struct myco_slice salt, uint8_t hash[32])
 {
+    MYCO_DEFER_FORK();
     const uint64_t n = 16384, r = 8, p = 1, memory_max = 64 << 20;
     int rc = EVP_PBE_scrypt(
         secret.data, secret.size, salt.data, salt.size, n, r, p, memory_max, hash, 32);

@@ -26,6 +26,7 @@ void myco_tls_listeners_use_registry(void *shared)
 
 void myco_tls_listener_add(struct myco_tls_listener *listener, struct myco_pem_files files)
 {
+    MYCO_DEFER_FORK();
     struct listener_registry *registry = myco_tls_listeners_registry();
     listener->files = files;
     myco_mutex_lock(&registry->mutex);
@@ -35,6 +36,7 @@ void myco_tls_listener_add(struct myco_tls_listener *listener, struct myco_pem_f
 
 void myco_tls_listener_remove(struct myco_tls_listener *listener)
 {
+    MYCO_DEFER_FORK();
     struct listener_registry *registry = myco_tls_listeners_registry();
     if (!listener->files.certificate_path) return;
     myco_mutex_lock(&registry->mutex);
@@ -45,6 +47,7 @@ void myco_tls_listener_remove(struct myco_tls_listener *listener)
 
 int myco_tls_listeners_check_pem_files(struct myco_err *err)
 {
+    MYCO_DEFER_FORK();
     struct listener_registry *registry = myco_tls_listeners_registry();
     int rc = 0;
     myco_mutex_lock(&registry->mutex);

@@ -26,15 +26,10 @@ static void on_fork(void)
     node_fork_count++;
 }
 
-static void register_fork_handler(void)
+/* A child must also know of a fork that preceded the first node: see create_node(). */
+static __attribute__((constructor(102))) void register_fork_handler(void)
 {
     myco_os_handle_forks(on_fork);
-}
-
-void node_watch_for_forks(void)
-{
-    static myco_once once = MYCO_ONCE_INIT;
-    myco_call_once(&once, register_fork_handler);
 }
 
 static void free_septum_handles(struct myco_septum *septum)
@@ -216,7 +211,6 @@ static struct myco *create_node(const struct myco_options *user_options, struct 
     struct myco_options options = MYCO_OPTIONS_INIT;
     char host[UV_MAXHOSTNAMESIZE] = "node";
     size_t host_size = sizeof host;
-    node_watch_for_forks();
     if (user_options && (user_options->size == 0 || user_options->size > sizeof options)) {
         myco_err(err, MYCO_EINVAL,
             "options.size is %zu, which is invalid: initialise with MYCO_OPTIONS_INIT",

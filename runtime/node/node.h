@@ -78,7 +78,6 @@ void node_publish_queue_free(struct node_publish_queue *queue);
 /* Incremented in the child process after each fork. A node that was opened before a fork is thus
  * detected: it has no event loop or threads in the child. */
 extern unsigned node_fork_count;
-void node_watch_for_forks(void);
 
 struct myco {
     unsigned fork_count_at_open; /* The value of node_fork_count at opening */

@@ -14,8 +14,8 @@
  *   on a host's thread, which would otherwise abandon its locks, and leave the loop with pointers
  *   into its stack.
  * - MYCO_DEFER_FORK() makes fork() on other threads wait until the block ends. Use it around calls
- *   that take OpenSSL's global locks, which a child would inherit locked. The block must not wait.
- *   Both sides give up after a time limit (posix/fork_lock.c).
+ *   that take global locks, such as OpenSSL's, which a child would inherit locked. The block must
+ *   not wait. Both sides give up after a time limit (posix/fork_lock.c).
  * - MYCO_CLEANUP_PUSH(run, data) and MYCO_CLEANUP_POP() enclose a block. If the thread ends inside
  *   it, run(data) is called. */
 #pragma once

@@ -375,7 +375,6 @@ void node_queue_serve_close(struct myco *node)
 
 static struct myco_callback_queue *new_queue(struct myco_callback_queue initial)
 {
-    node_watch_for_forks();
     struct myco_callback_queue *queue = myco_memdup(&initial, sizeof initial);
     queue->refcount = 1;
     queue->fork_count_at_open = node_fork_count;

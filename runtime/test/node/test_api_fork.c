@@ -8,6 +8,8 @@
 #include <unistd.h>
 
 #include "api_kit.h"
+#include "base/aes_gcm.h"
+#include "base/tls_listeners.h"
 #include "net/certificate_kit.h"
 #include "platform/clock.h"
 
@@ -170,6 +172,64 @@ static void test_inherited_lock(void)
     pthread_barrier_destroy(&barrier);
 }
 
+static void *hash_password(void *barrier)
+{
+    uint8_t hash[32];
+    pause_barrier = barrier;
+    if (!myco_hash_password(myco_str("secret"), myco_str("salt"), hash)) bail_out("cannot hash");
+    return NULL;
+}
+
+static void test_sign_in(void)
+{
+    myco_thread thread;
+    pthread_barrier_t barrier;
+    pthread_barrier_init(&barrier, NULL, 2);
+    if (myco_thread_start(&thread, hash_password, &barrier)) bail_out("cannot start a thread");
+    pthread_barrier_wait(&barrier);
+    slow_allocation_count++;
+    ok(!is_fork_inside_openssl(), "fork() waits for the check of a password");
+    slow_allocation_count--;
+    pthread_barrier_wait(&barrier);
+    myco_thread_join(thread);
+    pthread_barrier_destroy(&barrier);
+}
+
+static void *check_listeners(void *data)
+{
+    while (!__atomic_load_n(&is_done, __ATOMIC_SEQ_CST)) {
+        if (myco_tls_listeners_check_pem_files(NULL)) bail_out("cannot check the listeners");
+        myco_os_sleep_us(1000);
+    }
+    return data;
+}
+
+static void test_listener_registry(void)
+{
+    char certificate[160], key[160];
+    struct myco_pem_files files = {.certificate_path = kit_path("first.tls/node.pem", certificate),
+        .key_path = kit_path("first.tls/node.key", key)};
+    struct myco_tls_listener listener = {0};
+    myco_thread thread;
+    int status = 0;
+    myco_tls_listener_add(&listener, files);
+    is_done = false;
+    if (myco_thread_start(&thread, check_listeners, NULL)) bail_out("cannot start a thread");
+    for (unsigned i = 0; i < 100 && status == 0; i++) {
+        pid_t child = fork();
+        if (child == 0) {
+            alarm(10);
+            myco_tls_listener_remove(&listener);
+            _exit(0);
+        }
+        if (child < 0 || waitpid(child, &status, 0) != child) bail_out("cannot fork");
+    }
+    is_int(status, 0, "a child does not inherit the lock of the list of TLS listeners");
+    __atomic_store_n(&is_done, true, __ATOMIC_SEQ_CST);
+    myco_thread_join(thread);
+    myco_tls_listener_remove(&listener);
+}
+
 static void test_key_from_pipe(void)
 {
     char path[160], key[4096], pipe_path[32];
@@ -194,6 +254,7 @@ int main(void)
     kit_install_new("second.tls", &ca, "second");
     kit_install_new("third.tls", &ca, "third");
     kit_ca_close(&ca);
+    test_inherited_lock(); /* This process has not opened a node yet. */
     __atomic_store_n(&is_slow, true, __ATOMIC_SEQ_CST);
     if (myco_thread_start(&thread, run_cluster, NULL)) bail_out("cannot start a thread");
     while (!__atomic_load_n(&is_done, __ATOMIC_SEQ_CST)) {
@@ -207,6 +268,8 @@ int main(void)
     test_handler_that_waits_for_node();
     test_block_that_waits_for_fork();
     test_inherited_lock();
+    test_sign_in();
+    test_listener_registry();
     test_key_from_pipe();
     return plan_done();
 }

@@ -45,8 +45,12 @@ describe("collections in a septum", function()
     return count
   end
 
-  it("warn once of nil as a value or a score, and as the result of a transaction", function()
-    assert.equal(5, count_warnings(function()
+  it("warn once of nil as a value, a score or a name, and as the result of a transaction", function()
+    assert.equal(9, count_warnings(function()
+      assert.equal(0, septum:set("nil-set"):add(nil))
+      assert.equal(0, septum:set("nil-set"):del(nil))
+      assert.equal(0, septum:hash("nil-hash"):del(nil))
+      assert.equal(0, septum:sorted("nil-sorted"):del(nil))
       septum:hash("nil-hash"):put("a", nil)
       septum:sorted("nil-sorted"):put("a", nil)
       septum:list("nil-list"):push(nil)

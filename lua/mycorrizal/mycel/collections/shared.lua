@@ -6,6 +6,7 @@ local fence <const> = require "mycorrizal.nodosum.fence"
 local list_argument <const> = require "mycorrizal.util.list_argument"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
+local warn_once <const> = require "mycorrizal.util.warn_once"
 
 local M <const> = {}
 
@@ -76,7 +77,10 @@ function M.to_index(position)
 end
 
 -- Accepts one name or a list of names, and returns a list.
-function M.as_list(keys) return type(keys) == "table" and list_argument.check("members or fields", keys) or { keys } end
+function M.as_list(keys)
+  if keys == nil then warn_once "nil is not a member or a field, so nothing was changed" end
+  return type(keys) == "table" and list_argument.check("members or fields", keys) or { keys }
+end
 
 --- Returns the number of elements, or 0 if the key does not exist.
 ---@param options table? Options of the read. `timeout` is the time limit of the call. `fence` is a fencing token: see

@@ -191,7 +191,7 @@ Observer.__tostring = function(self) return ("observer of %s"):format(self.name)
 ---@return string? code
 function Nodosum:observe(name, handler)
   local observer <const> = setmetatable({ node = self.node, name = name, handler = handler }, Observer)
-  local handle, message, code = core.observe(self.node.handle, name, function(state) start(observer, handler, state) end)
+  local handle, message, code = core.observe(self.node.handle, name, function(duty) start(observer, handler, duty) end)
   if not handle then return nil, message, code end
   observer.handle = handle
   return resources.track(observer)

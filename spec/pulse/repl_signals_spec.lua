@@ -36,6 +36,10 @@ describe("the REPL", function()
     return math.tointeger(terminal:screen():match "pid (%d+)")
   end
 
+  local function is_in_state(pid, state)
+    return helper.run_program({ "cat", ("/proc/%d/stat"):format(pid) }).out:find("%) " .. state .. " ")
+  end
+
   it("restores the terminal after a signal, and does not pass the signal to other processes", function()
     for signal, status in pairs { sigterm = 143, sighup = 129 } do
       if terminal then terminal:close() end
@@ -55,8 +59,7 @@ describe("the REPL", function()
       terminal:await(round .. "000 +")
       terminal:press("C-z")
       helper.wait_until("the stop", 30, function()
-        return select(2, terminal:screen():gsub("Stopped", "")) == round
-          and helper.run_program({ "cat", ("/proc/%d/stat"):format(pid) }).out:find "%) T "
+        return select(2, terminal:screen():gsub("Stopped", "")) == round and is_in_state(pid, "T")
       end)
       terminal:type_line(("echo round %d $(stty -a | grep -o '.icanon'); fg"):format(round))
       terminal:await(("round %d icanon\n"):format(round))
@@ -67,6 +70,18 @@ describe("the REPL", function()
       terminal:type_line("1")
       terminal:await(("\n%d001\n"):format(round))
     end
+  end)
+
+  it("leaves the shell's terminal mode unchanged if it is ended while it is stopped", function()
+    local pid <const> = begin_in_script()
+    terminal:press("C-z")
+    terminal:await("Stopped")
+    helper.wait_until("the stop", 30, function() return is_in_state(pid, "T") end)
+    terminal:type_line(("stty -echoe; kill %d; kill -CONT %d"):format(pid, pid))
+    helper.wait_until("the end", 30, function() return is_in_state(pid, "Z") end)
+    terminal:type_line("echo mode $(stty -a | grep -o '.echoe') is set")
+    terminal:await("echoe is set\n")
+    assert.matches("mode -echoe is set", terminal:screen(), 1, true)
   end)
 
   it("wraps the line at the terminal's new width", function()

@@ -20,6 +20,7 @@ static struct terminal_mode {
     struct termios settings;
     const char *sequence;
 } normal_mode, changed_mode;
+static volatile sig_atomic_t is_restored; /* The terminal may belong to the shell. */
 
 bool myco_os_stdout_is_terminal(void)
 {
@@ -48,14 +49,17 @@ static void on_signal(int number)
 {
     int saved_errno = errno, i = 0;
     struct sigaction own_action;
+    bool was_restored = is_restored; /* A stopped process is inside this handler. */
     while (signals[i] != number) i++;
     void (*on_background_write)(int) = signal(SIGTTOU, SIG_IGN);
-    switch_mode(&normal_mode);
+    if (!was_restored) switch_mode(&normal_mode);
+    is_restored = true;
     signal(SIGTTOU, on_background_write);
     sigaction(number, &previous_actions[i], &own_action);
     raise(number);
     sigaction(number, &own_action, NULL);
-    switch_mode(&changed_mode);
+    if (!was_restored) switch_mode(&changed_mode);
+    is_restored = was_restored;
     errno = saved_errno;
 }
 

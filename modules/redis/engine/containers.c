@@ -221,14 +221,18 @@ static bool reply_sampled_element(const struct myco__element *element, void *dat
     return redis_charge(sample->call->run, 3 + (element->key.size + element->value.size) / 32);
 }
 
-/* Replies with random elements: one if no count is given. A negative count allows repeats. */
-void redis_reply_random(struct redis_call *call, enum myco_type type, const char *values_option)
+/* HRANDFIELD, SRANDMEMBER and ZRANDMEMBER: KEY [count [WITHVALUES | WITHSCORES]]. Replies with random elements: one if no count is given. A negative count allows repeats. */
+void redis_do_hrandfield(struct redis_call *call)
 {
+    enum myco_type type = call->command == REDIS_DO_hrandfield    ? MYCO_TYPE_HASH
+                          : call->command == REDIS_DO_srandmember ? MYCO_TYPE_SET
+                                                                  : MYCO_TYPE_SORTED;
     const struct myco_container *container;
     struct myco__element element;
     int64_t signed_count = 1;
     bool with_values =
-        call->argc == 4 && values_option && redis_is_word(call->arguments[3], values_option);
+        call->argc == 4 && type != MYCO_TYPE_SET &&
+        redis_is_word(call->arguments[3], type == MYCO_TYPE_HASH ? "withvalues" : "withscores");
     bool has_count = call->argc > 2, as_pairs = with_values && call->run->resp_version == 3;
     if (call->argc > 3 && !with_values) {
         myco_resp_error(call->out, REDIS_ERR_SYNTAX);
@@ -327,9 +331,12 @@ static bool is_scanned_in_one_call(const struct myco_container *container)
     return !container->hashed || redis_compact_encoding(container);
 }
 
-/* Implements HSCAN, SSCAN and ZSCAN. The cursor stays valid when the collection is edited. */
-void redis_scan_container(struct redis_call *call, enum myco_type type)
+/* Implements HSCAN, SSCAN and ZSCAN: KEY cursor [MATCH pattern] [COUNT count]. The cursor stays valid when the collection is edited. */
+void redis_do_hscan(struct redis_call *call)
 {
+    enum myco_type type = call->command == REDIS_DO_hscan   ? MYCO_TYPE_HASH
+                          : call->command == REDIS_DO_sscan ? MYCO_TYPE_SET
+                                                            : MYCO_TYPE_SORTED;
     struct scan_state scan = {.run = call->run, .with_values = type != MYCO_TYPE_SET};
     struct myco_buf replies = {0};
     char text[24];

@@ -90,11 +90,5 @@ void redis_reply_score(const struct redis_call *call, double score);
 /* Parses "1.5", "inf" or "-inf", and "(1.5" if `is_exclusive` is not NULL. Sends no error reply. */
 bool redis_read_score(struct myco_slice text, double *score, bool *is_exclusive);
 
-/* Replies with random elements, for KEY [count [values_option]]. The option is like WITHSCORES. */
-void redis_reply_random(struct redis_call *call, enum myco_type type, const char *values_option);
-
 /* Returns "listpack" or "intset" if Redis would encode the collection that way, or else NULL. */
 const char *redis_compact_encoding(const struct myco_container *container);
-
-/* Implements HSCAN, SSCAN and ZSCAN: KEY cursor [MATCH pattern] [COUNT count]. */
-void redis_scan_container(struct redis_call *call, enum myco_type type);

@@ -180,30 +180,19 @@ static void reply_geohash(const struct redis_call *call, struct geo_point point)
     myco_resp_bytes(call->out, myco_str(text));
 }
 
-static void reply_per_member(struct redis_call *call,
-    void (*reply)(const struct redis_call *call, struct geo_point point),
-    void (*reply_missing)(struct myco_buf *out, unsigned version))
+void redis_do_geopos(struct redis_call *call)
 {
+    bool is_hash = call->command == REDIS_DO_geohash;
     const struct myco_container *sorted_set;
     if (!redis_lookup_container(call, call->arguments[1], MYCO_TYPE_SORTED, &sorted_set)) return;
     myco_resp_array(call->out, call->argc - 2);
     for (uint32_t i = 2; i < call->argc && redis_charge(call->run, GEO_REPLY_WORK_UNITS); i++) {
         struct geo_point point;
         if (geo_find_member(sorted_set, call->arguments[i], &point))
-            reply(call, point);
+            (is_hash ? reply_geohash : geo_reply_point)(call, point);
         else
-            reply_missing(call->out, call->run->resp_version);
+            (is_hash ? myco_resp_null : myco_resp_null_array)(call->out, call->run->resp_version);
     }
-}
-
-void redis_do_geopos(struct redis_call *call)
-{
-    reply_per_member(call, geo_reply_point, myco_resp_null_array);
-}
-
-void redis_do_geohash(struct redis_call *call)
-{
-    reply_per_member(call, reply_geohash, myco_resp_null);
 }
 
 void redis_do_geodist(struct redis_call *call)

@@ -257,18 +257,20 @@ static void output_matches(const struct geo_search *search)
     if (search->store_key) redis_store_result(search->call, *search->store_key, &edits);
 }
 
-enum geo_command_form { RADIUS, RADIUS_BY_MEMBER, SEARCH, SEARCH_AND_STORE };
-
-static void run_search(struct redis_call *call, enum geo_command_form form)
+void redis_do_georadius(struct redis_call *call)
 {
+    bool is_radius =
+        call->command != REDIS_DO_geosearch && call->command != REDIS_DO_geosearchstore;
+    bool is_by_member = call->command == REDIS_DO_georadiusbymember ||
+                        call->command == REDIS_DO_georadiusbymember_ro;
     struct geo_search search = {.call = call};
     uint32_t arg_index = 1;
-    if (form == SEARCH_AND_STORE) search.store_key = &call->arguments[arg_index++];
+    if (call->command == REDIS_DO_geosearchstore) search.store_key = &call->arguments[arg_index++];
     if (!redis_lookup_container(
             call, call->arguments[arg_index++], MYCO_TYPE_SORTED, &search.sorted_set))
         return;
-    if (form < SEARCH && !(read_center(&search, &arg_index, form == RADIUS_BY_MEMBER) &&
-                             read_shape(&search, &arg_index, false)))
+    if (is_radius &&
+        !(read_center(&search, &arg_index, is_by_member) && read_shape(&search, &arg_index, false)))
         return;
     while (arg_index < call->argc)
         if (!redis_charge(call->run, REDIS_SCORE_WORK) || !read_option(&search, &arg_index)) return;
@@ -279,24 +281,4 @@ static void run_search(struct redis_call *call, enum geo_command_form form)
     else
         output_matches(&search);
     myco_buf_free(&search.matches);
-}
-
-void redis_do_georadius(struct redis_call *call)
-{
-    run_search(call, RADIUS);
-}
-
-void redis_do_georadiusbymember(struct redis_call *call)
-{
-    run_search(call, RADIUS_BY_MEMBER);
-}
-
-void redis_do_geosearch(struct redis_call *call)
-{
-    run_search(call, SEARCH);
-}
-
-void redis_do_geosearchstore(struct redis_call *call)
-{
-    run_search(call, SEARCH_AND_STORE);
 }

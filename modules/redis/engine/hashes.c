@@ -63,8 +63,11 @@ void redis_do_hlen(struct redis_call *call)
         myco_resp_integer(call->out, (int64_t)redis_hash_unexpired_count(call->run, hash));
 }
 
-static void reply_all(struct redis_call *call, enum redis_range_reply_format style)
+void redis_do_hgetall(struct redis_call *call)
 {
+    enum redis_range_reply_format style = call->command == REDIS_DO_hkeys   ? REDIS_STYLE_KEYS
+                                          : call->command == REDIS_DO_hvals ? REDIS_STYLE_VALUES
+                                                                            : REDIS_STYLE_FIELDS;
     const struct myco_container *hash;
     if (!redis_lookup_unexpired(call, call->arguments[1], MYCO_TYPE_HASH, &hash)) return;
     if (style == REDIS_STYLE_FIELDS)
@@ -74,59 +77,26 @@ static void reply_all(struct redis_call *call, enum redis_range_reply_format sty
     redis_reply_range(call, &(struct redis_range){hash, 0, redis_count(hash), style, false});
 }
 
-void redis_do_hkeys(struct redis_call *call)
-{
-    reply_all(call, REDIS_STYLE_KEYS);
-}
-
-void redis_do_hvals(struct redis_call *call)
-{
-    reply_all(call, REDIS_STYLE_VALUES);
-}
-
-void redis_do_hgetall(struct redis_call *call)
-{
-    reply_all(call, REDIS_STYLE_FIELDS);
-}
-
-/* HRANDFIELD key [count [WITHVALUES]]: a negative count allows repeated fields. */
-void redis_do_hrandfield(struct redis_call *call)
-{
-    redis_reply_random(call, MYCO_TYPE_HASH, "withvalues");
-}
-
-void redis_do_hscan(struct redis_call *call)
-{
-    redis_scan_container(call, MYCO_TYPE_HASH);
-}
-
-/* Sets the command's fields. Returns how many are new, or -1 after an error reply. */
-static int64_t set_fields(struct redis_call *call)
+/* HSET replies with the number of new fields, and HMSET with OK. */
+void redis_do_hset(struct redis_call *call)
 {
     const struct myco_container *hash;
     struct myco_buf edits = {0};
     if (call->argc % 2) {
         redis_reject_arity(call);
-        return -1;
+        return;
     }
-    if (!lookup_hash(call, &hash)) return -1;
+    if (!lookup_hash(call, &hash)) return;
     int64_t old_count = (int64_t)redis_hash_unexpired_count(call->run, hash);
     myco_edits_begin(&edits, MYCO_TYPE_HASH);
     for (uint32_t i = 2; i < call->argc && redis_charge_argument_search(call, i); i += 2)
         myco_edit_put(&edits, &(struct myco__element){call->arguments[i], call->arguments[i + 1]});
-    if (!redis_apply_edits(call, call->arguments[1], &edits, &hash)) return -1;
-    return (int64_t)redis_hash_unexpired_count(call->run, hash) - old_count;
-}
-
-void redis_do_hset(struct redis_call *call)
-{
-    int64_t added_count = set_fields(call);
-    if (added_count >= 0) myco_resp_integer(call->out, added_count);
-}
-
-void redis_do_hmset(struct redis_call *call)
-{
-    if (set_fields(call) >= 0) myco_resp_text(call->out, "OK");
+    if (!redis_apply_edits(call, call->arguments[1], &edits, &hash)) return;
+    if (call->command == REDIS_DO_hmset)
+        myco_resp_text(call->out, "OK");
+    else
+        myco_resp_integer(
+            call->out, (int64_t)redis_hash_unexpired_count(call->run, hash) - old_count);
 }
 
 static bool set_field(

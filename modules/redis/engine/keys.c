@@ -46,8 +46,9 @@ void redis_do_type(struct redis_call *call)
 }
 
 /* Renames a key, which keeps its TTL. */
-static void rename_key(struct redis_call *call, bool if_absent)
+void redis_do_rename(struct redis_call *call)
 {
+    bool if_absent = call->command == REDIS_DO_renamenx;
     struct redis_entry entry, other;
     struct myco_slice from_key = call->arguments[1], to = call->arguments[2];
     if (!redis_lookup(call->run, from_key, &entry)) {
@@ -65,16 +66,6 @@ static void rename_key(struct redis_call *call, bool if_absent)
         myco_resp_integer(call->out, !is_rejected);
     else
         myco_resp_text(call->out, "OK");
-}
-
-void redis_do_rename(struct redis_call *call)
-{
-    rename_key(call, false);
-}
-
-void redis_do_renamenx(struct redis_call *call)
-{
-    rename_key(call, true);
 }
 
 /* Parses the options of COPY. Returns false after an error reply. */

@@ -9,8 +9,9 @@
 #include "redis/engine/subscriber_counts.h"
 #include "redis/engine/work_budget.h"
 
-static void queue_pubsub_message(struct redis_call *call, bool is_sharded)
+void redis_do_publish(struct redis_call *call)
 {
+    bool is_sharded = call->command == REDIS_DO_spublish;
     struct redis_run *run = call->run;
     struct myco_slice channel = call->arguments[1], message = call->arguments[2];
     char text[REDIS_SUBJECT_SIZE];
@@ -25,16 +26,6 @@ static void queue_pubsub_message(struct redis_call *call, bool is_sharded)
     myco_buf_bytes(&run->commit_effects, message.data, message.size);
     myco_resp_integer(
         call->out, (int64_t)redis_count_receivers(run->host->bus, channel, is_sharded));
-}
-
-void redis_do_publish(struct redis_call *call)
-{
-    queue_pubsub_message(call, false);
-}
-
-void redis_do_spublish(struct redis_call *call)
-{
-    queue_pubsub_message(call, true);
 }
 
 void redis_notify(struct redis_run *run, char class, const char *event, struct myco_slice key)

@@ -52,8 +52,10 @@ void redis_do_lrange(struct redis_call *call)
         call, &(struct redis_range){list, start_index, range_length, REDIS_STYLE_VALUES, false});
 }
 
-static void push_elements(struct redis_call *call, int64_t index, bool must_exist)
+void redis_do_lpush(struct redis_call *call)
 {
+    int64_t index = call->command == REDIS_DO_rpush || call->command == REDIS_DO_rpushx ? -1 : 0;
+    bool must_exist = call->command == REDIS_DO_lpushx || call->command == REDIS_DO_rpushx;
     const struct myco_container *list;
     struct myco_buf edits = {0};
     if (!open_list(call, &list)) return;
@@ -67,26 +69,6 @@ static void push_elements(struct redis_call *call, int64_t index, bool must_exis
     myco_resp_integer(call->out, (int64_t)redis_count(list));
 }
 
-void redis_do_lpush(struct redis_call *call)
-{
-    push_elements(call, 0, false);
-}
-
-void redis_do_rpush(struct redis_call *call)
-{
-    push_elements(call, -1, false);
-}
-
-void redis_do_lpushx(struct redis_call *call)
-{
-    push_elements(call, 0, true);
-}
-
-void redis_do_rpushx(struct redis_call *call)
-{
-    push_elements(call, -1, true);
-}
-
 /* Fails like redis_apply_edits(). */
 MYCO_OPTIONAL_RESULT static bool remove_values(
     struct redis_call *call, int64_t index, uint64_t count)
@@ -98,8 +80,9 @@ MYCO_OPTIONAL_RESULT static bool remove_values(
     return redis_apply_edits(call, call->arguments[1], &edits, &list);
 }
 
-static void pop_elements(struct redis_call *call, bool from_tail)
+void redis_do_lpop(struct redis_call *call)
 {
+    bool from_tail = call->command == REDIS_DO_rpop;
     const struct myco_container *list;
     int64_t requested_count;
     bool has_count = call->argc == 3;
@@ -120,16 +103,6 @@ static void pop_elements(struct redis_call *call, bool from_tail)
     redis_reply_range(
         call, &(struct redis_range){list, start_index, popped, REDIS_STYLE_VALUES, from_tail});
     if (popped) remove_values(call, (int64_t)start_index, popped);
-}
-
-void redis_do_lpop(struct redis_call *call)
-{
-    pop_elements(call, false);
-}
-
-void redis_do_rpop(struct redis_call *call)
-{
-    pop_elements(call, true);
 }
 
 void redis_do_lset(struct redis_call *call)

@@ -51,12 +51,14 @@ static void pop_from_key(struct redis_call *call, const struct pop_options *opti
     redis_apply_edits(call, key, &edits, &remaining);
 }
 
-static void pop_first_nonempty(
-    struct redis_call *call, enum myco_type type, const char *first, const char *last)
+void redis_do_lmpop(struct redis_call *call)
 {
+    bool is_list = call->command == REDIS_DO_lmpop;
+    enum myco_type type = is_list ? MYCO_TYPE_LIST : MYCO_TYPE_SORTED;
     const struct myco_container *container;
     struct pop_options options = {0};
-    if (!read_pop_options(call, first, last, &options)) return;
+    if (!read_pop_options(call, is_list ? "left" : "min", is_list ? "right" : "max", &options))
+        return;
     for (uint32_t i = 2; i < 2 + options.key_count && redis_charge(call->run, 1); i++) {
         if (!redis_lookup_container(call, call->arguments[i], type, &container)) return;
         if (!container) continue;
@@ -64,14 +66,4 @@ static void pop_first_nonempty(
         return;
     }
     myco_resp_null_array(call->out, call->run->resp_version);
-}
-
-void redis_do_lmpop(struct redis_call *call)
-{
-    pop_first_nonempty(call, MYCO_TYPE_LIST, "left", "right");
-}
-
-void redis_do_zmpop(struct redis_call *call)
-{
-    pop_first_nonempty(call, MYCO_TYPE_SORTED, "min", "max");
 }

@@ -51,18 +51,9 @@ void redis_do_smembers(struct redis_call *call)
         call, &(struct redis_range){set, 0, redis_count(set), REDIS_STYLE_KEYS, false});
 }
 
-void redis_do_sscan(struct redis_call *call)
+void redis_do_sadd(struct redis_call *call)
 {
-    redis_scan_container(call, MYCO_TYPE_SET);
-}
-
-void redis_do_srandmember(struct redis_call *call)
-{
-    redis_reply_random(call, MYCO_TYPE_SET, NULL);
-}
-
-static void add_or_remove_members(struct redis_call *call, bool adds)
-{
+    bool adds = call->command == REDIS_DO_sadd;
     const struct myco_container *set;
     struct myco_buf edits = {0};
     if (!open_set(call, 1, &set)) return;
@@ -82,16 +73,6 @@ static void add_or_remove_members(struct redis_call *call, bool adds)
     uint64_t new_count = redis_count(set);
     myco_resp_integer(call->out,
         (int64_t)(new_count > old_count ? new_count - old_count : old_count - new_count));
-}
-
-void redis_do_sadd(struct redis_call *call)
-{
-    add_or_remove_members(call, true);
-}
-
-void redis_do_srem(struct redis_call *call)
-{
-    add_or_remove_members(call, false);
 }
 
 struct spop_state {
@@ -262,8 +243,11 @@ static bool combine_sets(
     return !call->run->status;
 }
 
-static void reply_combined(struct redis_call *call, enum set_operation operation)
+void redis_do_sinter(struct redis_call *call)
 {
+    enum set_operation operation = call->command == REDIS_DO_sinter   ? SET_INTER
+                                   : call->command == REDIS_DO_sunion ? SET_UNION
+                                                                      : SET_DIFF;
     struct myco_buf members = {0};
     struct set_combination state = {.operation = operation, .out = &members};
     if (combine_sets(call, 1, call->argc - 1, &state)) {
@@ -273,44 +257,17 @@ static void reply_combined(struct redis_call *call, enum set_operation operation
     myco_buf_free(&members);
 }
 
-static void store_combined(struct redis_call *call, enum set_operation operation)
+void redis_do_sinterstore(struct redis_call *call)
 {
+    enum set_operation operation = call->command == REDIS_DO_sinterstore   ? SET_INTER
+                                   : call->command == REDIS_DO_sunionstore ? SET_UNION
+                                                                           : SET_DIFF;
     struct myco_buf edits = redis_begin_replacing_edits(MYCO_TYPE_SET);
     struct set_combination combination = {.operation = operation, .out = &edits, .is_store = true};
     if (combine_sets(call, 2, call->argc - 2, &combination))
         redis_store_result(call, call->arguments[1], &edits);
     else
         myco_buf_free(&edits);
-}
-
-void redis_do_sinter(struct redis_call *call)
-{
-    reply_combined(call, SET_INTER);
-}
-
-void redis_do_sunion(struct redis_call *call)
-{
-    reply_combined(call, SET_UNION);
-}
-
-void redis_do_sdiff(struct redis_call *call)
-{
-    reply_combined(call, SET_DIFF);
-}
-
-void redis_do_sinterstore(struct redis_call *call)
-{
-    store_combined(call, SET_INTER);
-}
-
-void redis_do_sunionstore(struct redis_call *call)
-{
-    store_combined(call, SET_UNION);
-}
-
-void redis_do_sdiffstore(struct redis_call *call)
-{
-    store_combined(call, SET_DIFF);
 }
 
 /* SINTERCARD numkeys key … [LIMIT limit] */

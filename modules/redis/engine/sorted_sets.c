@@ -183,8 +183,9 @@ void redis_do_zmscore(struct redis_call *call)
         reply_member_score(call, sorted, call->arguments[i]);
 }
 
-static void reply_rank(struct redis_call *call, bool from_last)
+void redis_do_zrank(struct redis_call *call)
 {
+    bool from_last = call->command == REDIS_DO_zrevrank;
     const struct myco_container *sorted;
     double score;
     uint64_t rank;
@@ -207,16 +208,6 @@ static void reply_rank(struct redis_call *call, bool from_last)
     if (with_scores) redis_reply_score(call, score);
 }
 
-void redis_do_zrank(struct redis_call *call)
-{
-    reply_rank(call, false);
-}
-
-void redis_do_zrevrank(struct redis_call *call)
-{
-    reply_rank(call, true);
-}
-
 void redis_do_zrem(struct redis_call *call)
 {
     const struct myco_container *sorted;
@@ -233,16 +224,6 @@ void redis_do_zrem(struct redis_call *call)
     else if (!redis_apply_edits(call, call->arguments[1], &edits, &sorted))
         return;
     myco_resp_integer(call->out, (int64_t)(old_count - redis_count(sorted)));
-}
-
-void redis_do_zscan(struct redis_call *call)
-{
-    redis_scan_container(call, MYCO_TYPE_SORTED);
-}
-
-void redis_do_zrandmember(struct redis_call *call)
-{
-    redis_reply_random(call, MYCO_TYPE_SORTED, "withscores");
 }
 
 /* ── Ranges ── */
@@ -395,17 +376,32 @@ static bool select_range(struct redis_call *call, uint32_t argument, bool is_gen
     return true;
 }
 
-static void run_range_query(struct redis_call *call, struct zset_range range, bool is_generic)
+/* Returns the kind of range that the name of the command implies. */
+static enum range_kind range_kind_of(const struct redis_call *call)
 {
-    const struct myco_container *sorted;
-    uint64_t from, end;
-    if (select_range(call, 1, is_generic, &range, &sorted, &from, &end))
-        reply_range(call, sorted, &range, from, end);
+    switch (call->command) {
+    case REDIS_DO_zcount:
+    case REDIS_DO_zrangebyscore:
+    case REDIS_DO_zremrangebyscore:
+    case REDIS_DO_zrevrangebyscore: return BY_SCORE;
+    case REDIS_DO_zlexcount:
+    case REDIS_DO_zrangebylex:
+    case REDIS_DO_zremrangebylex:
+    case REDIS_DO_zrevrangebylex: return BY_LEX;
+    default: return BY_RANK;
+    }
 }
 
 void redis_do_zrange(struct redis_call *call)
 {
-    run_range_query(call, (struct zset_range){0}, true);
+    struct zset_range range = {.kind = range_kind_of(call),
+        .reverse = call->command == REDIS_DO_zrevrange ||
+                   call->command == REDIS_DO_zrevrangebyscore ||
+                   call->command == REDIS_DO_zrevrangebylex};
+    const struct myco_container *sorted;
+    uint64_t from, end;
+    if (select_range(call, 1, call->command == REDIS_DO_zrange, &range, &sorted, &from, &end))
+        reply_range(call, sorted, &range, from, end);
 }
 
 struct range_store_state {
@@ -434,31 +430,6 @@ void redis_do_zrangestore(struct redis_call *call)
     redis_store_result(call, call->arguments[1], &edits);
 }
 
-void redis_do_zrevrange(struct redis_call *call)
-{
-    run_range_query(call, (struct zset_range){.reverse = true}, false);
-}
-
-void redis_do_zrangebyscore(struct redis_call *call)
-{
-    run_range_query(call, (struct zset_range){.kind = BY_SCORE}, false);
-}
-
-void redis_do_zrevrangebyscore(struct redis_call *call)
-{
-    run_range_query(call, (struct zset_range){.kind = BY_SCORE, .reverse = true}, false);
-}
-
-void redis_do_zrangebylex(struct redis_call *call)
-{
-    run_range_query(call, (struct zset_range){.kind = BY_LEX}, false);
-}
-
-void redis_do_zrevrangebylex(struct redis_call *call)
-{
-    run_range_query(call, (struct zset_range){.kind = BY_LEX, .reverse = true}, false);
-}
-
 /* ── Counting and removing ranges ── */
 
 /* Fails like redis_apply_edits(). */
@@ -473,46 +444,23 @@ MYCO_OPTIONAL_RESULT static bool remove_rank_range(
     return redis_apply_edits(call, call->arguments[1], &edits, &sorted);
 }
 
-/* Replies with the number of members in a range, after removing them if `removes` is set. */
-static void count_or_remove_range(struct redis_call *call, enum range_kind kind, bool removes)
+/* Replies with the number of members in a range, which ZREMRANGEBY… also removes. */
+void redis_do_zcount(struct redis_call *call)
 {
+    bool removes = redis_specs[call->command].flags & REDIS_WRITE;
     const struct myco_container *sorted_set;
     struct zset_range range = {
-        .kind = kind, .first = call->arguments[2], .last = call->arguments[3]};
+        .kind = range_kind_of(call), .first = call->arguments[2], .last = call->arguments[3]};
     uint64_t from, end;
     if (open_sorted_set(call, &sorted_set) && find_range(call, sorted_set, &range, &from, &end) &&
         (!removes || remove_rank_range(call, from, end - from)))
         myco_resp_integer(call->out, (int64_t)(end - from));
 }
 
-void redis_do_zcount(struct redis_call *call)
-{
-    count_or_remove_range(call, BY_SCORE, false);
-}
-
-void redis_do_zlexcount(struct redis_call *call)
-{
-    count_or_remove_range(call, BY_LEX, false);
-}
-
-void redis_do_zremrangebyrank(struct redis_call *call)
-{
-    count_or_remove_range(call, BY_RANK, true);
-}
-
-void redis_do_zremrangebyscore(struct redis_call *call)
-{
-    count_or_remove_range(call, BY_SCORE, true);
-}
-
-void redis_do_zremrangebylex(struct redis_call *call)
-{
-    count_or_remove_range(call, BY_LEX, true);
-}
-
 /* Implements ZPOPMIN and ZPOPMAX. Without a count, the reply is a flat pair, even in RESP3. */
-static void pop_members(struct redis_call *call, bool is_max)
+void redis_do_zpopmin(struct redis_call *call)
 {
+    bool is_max = call->command == REDIS_DO_zpopmax;
     const struct myco_container *sorted;
     int64_t wanted_count;
     if (!redis_parse_pop_count(call, &wanted_count)) return;
@@ -530,14 +478,4 @@ static void pop_members(struct redis_call *call, bool is_max)
         reply_range(call, sorted, &range, start_rank, start_rank + popped);
     }
     remove_rank_range(call, start_rank, popped);
-}
-
-void redis_do_zpopmin(struct redis_call *call)
-{
-    pop_members(call, false);
-}
-
-void redis_do_zpopmax(struct redis_call *call)
-{
-    pop_members(call, true);
 }

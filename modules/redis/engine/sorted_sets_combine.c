@@ -211,9 +211,15 @@ static void store_members(struct redis_call *call, const struct zset_combination
     redis_store_result(call, call->arguments[1], &edits);
 }
 
-static void combine_sets(
-    struct redis_call *call, enum set_operation operation, enum output_mode output)
+void redis_do_zinter(struct redis_call *call)
 {
+    enum set_operation operation =
+        call->command == REDIS_DO_zunion || call->command == REDIS_DO_zunionstore ? SET_UNION
+        : call->command == REDIS_DO_zdiff || call->command == REDIS_DO_zdiffstore ? SET_DIFF
+                                                                                  : SET_INTER;
+    enum output_mode output = redis_specs[call->command].flags & REDIS_WRITE ? OUTPUT_STORE
+                              : call->command == REDIS_DO_zintercard         ? OUTPUT_COUNT
+                                                                             : OUTPUT_REPLY;
     struct zset_combination state = {.run = call->run, .operation = operation, .output = output};
     uint32_t arg_index = output == OUTPUT_STORE ? 2 : 1;
     if (!parse_key_list(call, &arg_index, &state) || !read_options(call, arg_index, &state)) return;
@@ -224,39 +230,4 @@ static void combine_sets(
         store_members(call, &state);
     else
         myco_resp_integer(call->out, (int64_t)state.member_count);
-}
-
-void redis_do_zinter(struct redis_call *call)
-{
-    combine_sets(call, SET_INTER, OUTPUT_REPLY);
-}
-
-void redis_do_zinterstore(struct redis_call *call)
-{
-    combine_sets(call, SET_INTER, OUTPUT_STORE);
-}
-
-void redis_do_zintercard(struct redis_call *call)
-{
-    combine_sets(call, SET_INTER, OUTPUT_COUNT);
-}
-
-void redis_do_zunion(struct redis_call *call)
-{
-    combine_sets(call, SET_UNION, OUTPUT_REPLY);
-}
-
-void redis_do_zunionstore(struct redis_call *call)
-{
-    combine_sets(call, SET_UNION, OUTPUT_STORE);
-}
-
-void redis_do_zdiff(struct redis_call *call)
-{
-    combine_sets(call, SET_DIFF, OUTPUT_REPLY);
-}
-
-void redis_do_zdiffstore(struct redis_call *call)
-{
-    combine_sets(call, SET_DIFF, OUTPUT_STORE);
 }

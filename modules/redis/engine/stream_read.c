@@ -192,9 +192,9 @@ static bool read_stream(
     return has_entries || has_id;
 }
 
-static void read_streams(struct redis_call *call, bool in_group)
+void redis_do_xread(struct redis_call *call)
 {
-    struct xread_options options = {.in_group = in_group};
+    struct xread_options options = {.in_group = call->command == REDIS_DO_xreadgroup};
     struct stream stream;
     if (!read_options(call, &options)) return;
     uint32_t keys_end = options.first_key + options.key_count;
@@ -216,14 +216,4 @@ static void read_streams(struct redis_call *call, bool in_group)
             call->out, reply_start, call->run->resp_version == 3, count, call->run->resp_version);
     else
         myco_resp_null_array(call->out, call->run->resp_version);
-}
-
-void redis_do_xread(struct redis_call *call)
-{
-    read_streams(call, false);
-}
-
-void redis_do_xreadgroup(struct redis_call *call)
-{
-    read_streams(call, true);
 }

@@ -152,22 +152,13 @@ void redis_do_setnx(struct redis_call *call)
     myco_resp_integer(call->out, !exists);
 }
 
-static void set_with_ttl(struct redis_call *call, unsigned time_flags)
+void redis_do_setex(struct redis_call *call)
 {
+    unsigned time_flags = call->command == REDIS_DO_setex ? REDIS_SECONDS : 0;
     uint64_t expires_ms;
     if (!redis_read_time(call, 2, time_flags, true, &expires_ms)) return;
     if (redis_put(call, call->arguments[1], call->arguments[3], expires_ms))
         myco_resp_text(call->out, "OK");
-}
-
-void redis_do_setex(struct redis_call *call)
-{
-    set_with_ttl(call, REDIS_SECONDS);
-}
-
-void redis_do_psetex(struct redis_call *call)
-{
-    set_with_ttl(call, 0);
 }
 
 /* Writes all key-value pairs of MSET or MSETNX. Returns false after an error reply. */

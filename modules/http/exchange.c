@@ -47,7 +47,7 @@ void http_exchange_free_head(struct http_exchange *exchange)
     exchange->head_text = NULL;
 }
 
-void http_exchange_ref(struct http_exchange *exchange)
+static void http_exchange_ref(struct http_exchange *exchange)
 {
     atomic_fetch_add(&exchange->refcount, 1);
 }

@@ -46,7 +46,6 @@ struct http_exchange *http_exchange_new(struct http_server *server, struct myco_
 bool http_exchange_parse_head(struct http_exchange **exchange, struct http_rejection *rejection);
 /* Frees the request head after a WebSocket upgrade, since the connection may last for months. */
 void http_exchange_free_head(struct http_exchange *exchange);
-void http_exchange_ref(struct http_exchange *exchange);
 void http_exchange_unref(struct http_exchange *exchange);
 
 /* A piece of a response, on its way to the server's thread. */

@@ -40,6 +40,17 @@ static inline bool listener_is_loopback(const struct sockaddr_storage *address)
     return ntohl(((const struct sockaddr_in *)address)->sin_addr.s_addr) >> 24 == 127;
 }
 
+/* Formats the address of a connection's peer, and returns whether it is a loopback address. A
+ * connection that was reset has no address, but may still have input. */
+static inline bool listener_read_peer(const uv_tcp_t *socket, char *text, size_t size)
+{
+    struct sockaddr_storage peer;
+    int address_size = sizeof peer;
+    if (uv_tcp_getpeername(socket, (struct sockaddr *)&peer, &address_size)) return false;
+    listener_format_address(&peer, text, size);
+    return listener_is_loopback(&peer);
+}
+
 /* Sets `err` after bind() or listen() has failed with libuv's error `rc`. Returns its code. */
 static inline int listener_listen_error(int rc, const char *host, int port, struct myco_err *err)
 {

@@ -30,16 +30,6 @@ struct listener_client *listener_find_client(struct listener *listener, uint64_t
     return myco_map_get(&listener->clients_by_id, id);
 }
 
-static void record_peer_address(struct listener_client *client)
-{
-    struct sockaddr_storage peer;
-    int address_size = sizeof peer;
-    client->is_remote = true;
-    if (uv_tcp_getpeername(&client->socket, (struct sockaddr *)&peer, &address_size)) return;
-    listener_format_address(&peer, client->address, sizeof client->address);
-    client->is_remote = !listener_is_loopback(&peer);
-}
-
 static void on_connection(uv_stream_t *socket, int status)
 {
     struct listener *listener = socket->data;
@@ -76,7 +66,8 @@ static void on_connection(uv_stream_t *socket, int status)
     listener->accepted++;
     uv_tcp_nodelay(&client->socket, 1);
     uv_tcp_keepalive(&client->socket, 1, 300);
-    record_peer_address(client);
+    client->is_remote =
+        !listener_read_peer(&client->socket, client->address, sizeof client->address);
     if (is_framed) client->framing_state = listener->framed.framing->new_state();
     if (listener->tls && (!listener->options.greets_before_tls || client->framing_state))
         listener_start_tls(client);

@@ -112,7 +112,7 @@ void nats_atomic_discard_batches(struct nats_client *client)
 static bool has_subject(const struct nats_batch *batch, struct myco_slice subject)
 {
     for (size_t i = 0; i < batch->count; i++)
-        if (nats_slice_equals(subject, batch->messages[i].stored_subject)) return true;
+        if (myco__bytes_equal(subject, myco_str(batch->messages[i].stored_subject))) return true;
     return false;
 }
 
@@ -204,9 +204,9 @@ static int parse_batch_headers(
         return nats_fail_with_code(
             err, ERR_NO_SEQUENCE, "Nats-Batch-Id requires a number in Nats-Batch-Sequence");
     if (nats_find_header(publication->headers, "Nats-Batch-Commit", &value))
-        step->action = nats_slice_equals(value, "1")     ? ACTION_ADD_AND_COMMIT
-                       : nats_slice_equals(value, "eob") ? ACTION_COMMIT
-                                                         : ACTION_INVALID;
+        step->action = myco__bytes_equal(value, myco_str("1"))     ? ACTION_ADD_AND_COMMIT
+                       : myco__bytes_equal(value, myco_str("eob")) ? ACTION_COMMIT
+                                                                   : ACTION_INVALID;
     return 0;
 }
 
@@ -230,7 +230,7 @@ static int check_batch_headers(const struct staged_batch *staged,
         return nats_fail_with_code(err, NATS_ERR_INCOMPLETE_BATCH,
             "the batch lacks a message, or was idle for 10 s: send all of it again on one "
             "connection");
-    if (staged && !nats_slice_equals(publication->settings, staged->batch->settings.data))
+    if (staged && !myco__bytes_equal(publication->settings, myco_str(staged->batch->settings.data)))
         return nats_fail_with_code(err, NATS_ERR_INCOMPLETE_BATCH,
             "the stream was updated during the batch: send it again");
     if (!staged && (publication->client->atomic_batches.count >= OPEN_BATCHES_MAX ||

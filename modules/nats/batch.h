@@ -6,6 +6,7 @@
 
 #include "base/err.h"
 #include "base/hash.h"
+#include "base/slice.h"
 #include "nats/nats.h"
 
 enum { NATS_BATCH_ID_MAX = 64 };
@@ -37,11 +38,6 @@ struct nats_batch {
     struct myco_list memory_blocks;   /* The memory that the slices and messages refer to. */
     char stream[NATS_LONG_NAME_MAX], stored_name[NATS_NAME_MAX], id[NATS_BATCH_ID_MAX + 1];
 };
-
-static inline bool nats_slice_equals(struct myco_slice value, const char *text)
-{
-    return value.size == strlen(text) && memcmp(value.data, text, value.size) == 0;
-}
 
 static inline bool nats_has_header(struct myco_slice headers, const char *name)
 {

@@ -8,9 +8,6 @@
 struct nats_server *nats_check_server(lua_State *L);
 /* Returns the main thread of the server's Lua state, or NULL if that state has closed. */
 lua_State *nats_lua_state(const struct nats_server *server);
-/* Calls the Lua function that was pushed with its arguments onto nats_lua_state(), and reports any
- * error. Returns true if the function returns a true value. */
-bool nats_call_lua(const struct nats_server *server, int argument_count);
 
 /* Adds the consumer methods to the server's metatable, which is on top of the stack. */
 void nats_register_consumer_methods(lua_State *L);

@@ -5,6 +5,8 @@
 
 #include "base/assert.h"
 #include "base/hash.h"
+#include "connectors/lua_type.h"
+#include "listener/lua_binding.h"
 #include "nats/binding.h"
 #include "nats/consumer.h"
 #include "platform/optional_result.h"
@@ -51,7 +53,7 @@ MYCO_OPTIONAL_RESULT static bool call_owner_method(const struct consumer_handle 
     if (text) lua_pushstring(L, text);
     lua_pushinteger(L, (lua_Integer)first);
     lua_pushinteger(L, (lua_Integer)second);
-    return nats_call_lua(handle->consumer->server, text ? 4 : 3);
+    return listener_call_lua(handle->consumer->server->events.data, text ? 4 : 3);
 }
 
 static bool on_check_access(const struct nats_client *client, void *data)
@@ -317,9 +319,5 @@ void nats_register_consumer_methods(lua_State *L)
         {"set_backlog", set_backlog}, {"close", close_consumer}, {"__gc", gc_consumer},
         {NULL, NULL}};
     luaL_setfuncs(L, server_methods, 0);
-    luaL_newmetatable(L, CONSUMER_METATABLE);
-    luaL_setfuncs(L, methods, 0);
-    lua_pushvalue(L, -1);
-    lua_setfield(L, -2, "__index");
-    lua_pop(L, 1);
+    connector_define_type(L, CONSUMER_METATABLE, methods);
 }

@@ -239,11 +239,12 @@ static bool parse_reply_subject(struct myco_slice reply, struct fast_publish_req
         !nats_parse_number(pop_token(&reply), &request->sequence))
         return false;
     struct myco_slice gap_mode = pop_token(&reply);
-    request->allows_gaps = nats_slice_equals(gap_mode, "ok");
+    request->allows_gaps = myco__bytes_equal(gap_mode, myco_str("ok"));
     if (!nats_parse_number(pop_token(&reply), &request->ack_interval) || !request->ack_interval)
         request->ack_interval = ACK_INTERVAL_DEFAULT;
     request->id = pop_token(&reply);
-    if (!reply.size || !(request->allows_gaps || nats_slice_equals(gap_mode, "fail"))) return false;
+    if (!reply.size || !(request->allows_gaps || myco__bytes_equal(gap_mode, myco_str("fail"))))
+        return false;
     if (request->operation == OP_START) return request->sequence == 1;
     if (request->operation == OP_ADD || request->operation == OP_COMMIT)
         return request->sequence > 1;

@@ -6,7 +6,7 @@ local core <const> = require "mycorrizal.core"
 local endpoints <const> = require "nats.endpoints"
 local jetstream <const> = require "nats.jetstream"
 local json <const> = require "mycorrizal.json"
-local lame_duck <const> = require "nats.lame_duck"
+local loop <const> = require "mycorrizal.io.loop"
 local native <const> = require "mycorrizal.modules.native"
 local task <const> = require "mycorrizal.task"
 local text <const> = require "mycorrizal.text"
@@ -29,6 +29,24 @@ local DRAIN_TIMEOUT_MS <const> = 5000 -- time for requests in flight to finish a
 ---@field is_lame_duck true?
 ---@field slow integer The count of slow clients when it was last logged.
 ---@field dropped integer The count of dropped messages when it was last logged.
+
+--- Disconnects all clients, and returns when none is left. The server must have stopped listening. The clients get half
+--- of the time to leave on their own. The rest are disconnected evenly over the second half, so that they do not all
+--- reconnect to the other nodes at once.
+---@param server any The server object of the C module.
+---@param duration_ms integer
+---@param on_halfway fun() Called between the two halves, or earlier if all clients have left.
+local function disconnect_clients(server, duration_ms, on_halfway)
+  local deadline_ms <const>, client_count <const> = loop.now_ms() + duration_ms, server:counts().open
+  while loop.now_ms() < deadline_ms - duration_ms / 2 and server:counts().open > 0 do task.sleep "20ms" end
+  on_halfway()
+  while true do
+    local remaining_ms <const> = deadline_ms - loop.now_ms()
+    local clients_to_keep <const> = remaining_ms > 0 and math.floor(client_count * 2 * remaining_ms / duration_ms) or 0
+    if server:dismiss(clients_to_keep) == 0 then return end
+    task.sleep "20ms"
+  end
+end
 
 local function read_limits(options)
   local limits = {}
@@ -126,7 +144,7 @@ local function enter_lame_duck_mode(self)
   self.server:stop_listening()
   update_server_info(self)
   endpoints.stop_advertising(self.endpoints)
-  lame_duck.disconnect_clients(self.server, self.limits.lame_duck,
+  disconnect_clients(self.server, self.limits.lame_duck,
     function() self.jetstream.registry:prepare_shutdown() end)
   self.jetstream.registry:prepare_shutdown() -- Releases the leases of push consumers, whose subscribers have now left.
 end

@@ -172,10 +172,11 @@ static int parse_subject_conditions(struct myco_slice headers, struct myco_slice
 {
     struct myco_slice value;
     if (nats_find_header(headers, "Nats-Rollup", &value)) {
-        if (!nats_slice_equals(value, "sub") && !nats_slice_equals(value, "all"))
+        if (!myco__bytes_equal(value, myco_str("sub")) &&
+            !myco__bytes_equal(value, myco_str("all")))
             return myco_err(err, MYCO_ENOTSUP, "Nats-Rollup must be 'sub' or 'all'");
         conditions->options.rollup =
-            nats_slice_equals(value, "sub") ? MYCO_ROLLUP_SUBJECT : MYCO_ROLLUP_ALL;
+            myco__bytes_equal(value, myco_str("sub")) ? MYCO_ROLLUP_SUBJECT : MYCO_ROLLUP_ALL;
     }
     bool has_subject = nats_find_header(headers, EXPECTED_LAST_HEADER "-Subject", &subject);
     if (!nats_find_header(headers, EXPECTED_LAST_HEADER, &value))
@@ -195,7 +196,7 @@ static int parse_conditions(struct myco_slice headers, const char *stream,
 {
     struct myco_slice value;
     if (nats_find_header(headers, "Nats-Expected-Stream", &value) &&
-        !nats_slice_equals(value, stream))
+        !myco__bytes_equal(value, myco_str(stream)))
         return myco_err(err, MYCO_EEXISTS, "expected stream does not match");
     if (nats_find_header(headers, "Nats-Expected-Last-Sequence", &value)) {
         if (!nats_parse_number(value, &conditions->options.if_next))
@@ -214,7 +215,7 @@ static bool parse_ttl(struct myco_slice value, uint64_t *ttl_ms)
     const char *cursor = value.data, *end = cursor + value.size;
     double total_ms = 0;
     *ttl_ms = UINT64_MAX;
-    if (nats_slice_equals(value, "never")) return true;
+    if (myco__bytes_equal(value, myco_str("never"))) return true;
     while (cursor < end) {
         const char *digits = cursor;
         double number = 0, scale = 1;
@@ -224,12 +225,13 @@ static bool parse_ttl(struct myco_slice value, uint64_t *ttl_ms)
                 number += (*cursor - '0') * (scale /= 10);
         struct myco_slice unit = myco_bytes(cursor, 0);
         for (; cursor < end && isalpha((uint8_t)*cursor); cursor++) unit.size++;
-        bool is_seconds =
-            nats_slice_equals(unit, "s") || (!unit.size && digits == value.data && cursor == end);
-        int unit_ms = is_seconds                     ? 1000
-                      : nats_slice_equals(unit, "m") ? 60000
-                      : nats_slice_equals(unit, "h") ? 3600000
-                                                     : nats_slice_equals(unit, "ms");
+        bool is_seconds = myco__bytes_equal(unit, myco_str("s")) ||
+                          (!unit.size && digits == value.data && cursor == end);
+        int unit_ms = is_seconds                               ? 1000
+                      : myco__bytes_equal(unit, myco_str("m")) ? 60000
+                      : myco__bytes_equal(unit, myco_str("h"))
+                          ? 3600000
+                          : myco__bytes_equal(unit, myco_str("ms"));
         if (unit.data == digits || !unit_ms) return false;
         total_ms += number * unit_ms;
     }
@@ -253,7 +255,7 @@ static int check_stream_settings(
         return nats_fail_with_code(err, ERR_STREAM_SEALED, "invalid operation on sealed stream");
     bool has_next = headers.size && nats_find_header(headers, "Nats-Schedule-Next", &schedule_next);
     if (has_next != nats_has_header(headers, "Nats-Scheduler") ||
-        (has_next && !nats_slice_equals(schedule_next, "purge")))
+        (has_next && !myco__bytes_equal(schedule_next, myco_str("purge"))))
         return nats_fail_with_code(err, ERR_SCHEDULER_INVALID,
             "Nats-Scheduler and 'Nats-Schedule-Next: purge' must be used together");
     if (changes_schedule(headers) && !nats_has_header(settings, "Schedules"))

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/slice.h"
 #include "nats/nats.h"
 #include "stream/subjects.h"
 
@@ -40,11 +41,6 @@ void nats_register_bucket(struct nats_server *server, const char *name, struct m
     myco_map_put(&server->kv_buckets, nats_hash_slice(myco_str(name)), bucket);
 }
 
-static bool slices_equal(struct myco_slice text, struct myco_slice other)
-{
-    return nats_skip_prefix(&text, other) && !text.size;
-}
-
 static bool take_token(struct myco_slice *text, struct myco_slice *token)
 {
     const char *dot = memchr(text->data, '.', text->size);
@@ -63,7 +59,7 @@ static bool parse_kv_subject(
     *key = subject;
     return !myco_subject_check_lenient(subject, false, NULL) &&
            nats_skip_prefix(key, myco_str(KV_PUT_SUBJECT_PREFIX)) && take_token(key, bucket) &&
-           (*is_put || slices_equal(stream, *bucket));
+           (*is_put || myco__bytes_equal(stream, *bucket));
 }
 
 /* Parses a put's headers. Returns false if there is any but the expected revision. */
@@ -76,7 +72,8 @@ static bool parse_put_condition(struct myco_slice headers, struct myco_put_optio
     struct myco_slice version_text = myco_bytes(headers.data, headers.size - 4);
     if (!nats_parse_number(version_text, &options->if_version)) return false;
     options->if_absent = !options->if_version;
-    return nats_skip_prefix(&headers, version_text) && slices_equal(headers, myco_str("\r\n\r\n"));
+    return nats_skip_prefix(&headers, version_text) &&
+           myco__bytes_equal(headers, myco_str("\r\n\r\n"));
 }
 
 static struct kv_request *new_kv_request(struct nats_client *client, const struct myco_msg *msg)
@@ -190,7 +187,7 @@ bool nats_try_kv_request(struct nats_client *client, const struct myco_msg *msg)
     if (!nats_can_access_bucket(client, is_put, name)) return false;
     const struct nats_bucket *bucket =
         myco_map_get(&client->server->kv_buckets, nats_hash_slice(name));
-    if (!bucket || !slices_equal(myco_str(bucket->name), name)) return false;
+    if (!bucket || !myco__bytes_equal(myco_str(bucket->name), name)) return false;
     if (is_put && bucket->stream && nats_kv_put(client->server, client, name, msg)) {
         nats_end_in_flight_operation(client, msg->headers.size + msg->data.size);
         return true;

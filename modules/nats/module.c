@@ -33,11 +33,6 @@ lua_State *nats_lua_state(const struct nats_server *server)
     return ((const struct listener_binding *)server->events.data)->L;
 }
 
-bool nats_call_lua(const struct nats_server *server, int argument_count)
-{
-    return listener_call_lua(server->events.data, argument_count);
-}
-
 /* Calls on_connect(client_id, options_json, is_remote, address). */
 static void on_connect(struct nats_client *client, struct myco_slice options, void *data)
 {

@@ -160,18 +160,13 @@ void nats_pull_directory_on_disconnect(struct nats_client *client)
 
 /* ── The directory ── */
 
-static struct listing *listing_of_inbox_link(struct myco_list *link)
-{
-    return MYCO_CONTAINER(link, struct listing, inbox_link);
-}
-
 static void unlink_listing(struct nats_pull_directory *directory, struct listing *listing)
 {
     if (myco_list_empty(&listing->inbox_link))
         myco_map_del(&directory->listings_by_inbox, listing->inbox_key);
     else if (myco_map_get(&directory->listings_by_inbox, listing->inbox_key) == listing)
         myco_map_put(&directory->listings_by_inbox, listing->inbox_key,
-            listing_of_inbox_link(listing->inbox_link.next));
+            MYCO_CONTAINER(listing->inbox_link.next, struct listing, inbox_link));
     myco_map_del(&directory->listings_by_id, listing->id);
     myco_list_remove(&listing->inbox_link);
     myco_list_remove(&listing->link);

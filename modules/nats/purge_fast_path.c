@@ -38,7 +38,7 @@ static struct myco_stream *find_stream(const struct nats_server *server, struct 
     if (!nats_skip_prefix(&name, myco_str(PURGE_PREFIX)) || !name.size) return NULL;
     const struct nats_purgeable_stream *found =
         myco_map_get(&server->purgeable_streams, nats_hash_slice(name));
-    if (!found || !nats_slice_equals(name, found->name)) return NULL;
+    if (!found || !myco__bytes_equal(name, myco_str(found->name))) return NULL;
     struct myco_value metadata = {0};
     int rc =
         server->options.calls->try_get(found->metadata, myco_str(found->metadata_key), &metadata);

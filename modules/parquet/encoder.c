@@ -44,7 +44,7 @@ static int free_encoder(lua_State *L)
 static void push_buffer(lua_State *L, struct myco_buf *buffer)
 {
     bool is_complete = !buffer->failed;
-    if (is_complete) record_push_slice(L, myco_buf_as_slice(buffer));
+    if (is_complete) myco__push_slice(L, myco_buf_as_slice(buffer));
     myco_buf_free(buffer);
     if (!is_complete) luaL_error(L, "out of memory while encoding records");
 }
@@ -200,7 +200,7 @@ static int free_buffer(lua_State *L)
 /* buffer:text() */
 static int buffer_text(lua_State *L)
 {
-    record_push_slice(L, myco_buf_as_slice(luaL_checkudata(L, 1, BUFFER_TYPE)));
+    myco__push_slice(L, myco_buf_as_slice(luaL_checkudata(L, 1, BUFFER_TYPE)));
     return 1;
 }
 

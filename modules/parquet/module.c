@@ -132,8 +132,8 @@ static int take_result(lua_State *L)
         return 1;
     }
     if (job->failure.code) return push_failure(L, &job->failure);
-    record_push_slice(L, myco_buf_as_slice(&job->result));
-    record_push_slice(L, myco_buf_as_slice(&job->warnings));
+    myco__push_slice(L, myco_buf_as_slice(&job->result));
+    myco__push_slice(L, myco_buf_as_slice(&job->warnings));
     if (job->action == JOB_READ) worker_submit(&job->worker); /* Read the next chunk ahead. */
     return 2;
 }

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/calendar.h"
 #include "platform/text.h"
 #include "record/field_names.h"
 #include "record/float.h"
@@ -193,14 +194,6 @@ static int64_t floor_divide(int64_t a, int64_t b)
     return a / b - (a % b < 0);
 }
 
-/* Returns the days from 1970 to a month's start. Years begin in March, so leap days are last. */
-static int64_t days_to_month_start(int64_t year, int64_t month)
-{
-    if (month < 3) year--, month += 12;
-    return 365 * year + floor_divide(year, 4) - floor_divide(year, 100) + floor_divide(year, 400) +
-           (153 * (month - 3) + 2) / 5 - 719468;
-}
-
 struct text_scanner {
     const char *pos, *end;
     bool failed;
@@ -237,8 +230,9 @@ static int64_t scan_date(struct text_scanner *scan)
     int64_t year = scan_number(scan, 0, 4, 7, INT32_MAX);
     int64_t month = scan_number(scan, '-', 2, 2, 12), day = scan_number(scan, '-', 2, 2, 31);
     if (is_bc) year = 1 - year;
-    int64_t epoch_days = days_to_month_start(year, month) + day - 1;
-    if (!month || !day || epoch_days >= days_to_month_start(year, month + 1)) scan->failed = true;
+    int64_t epoch_days = myco_days_from_civil(year, (int)month, (int)day);
+    if (!month || !day || epoch_days >= myco_days_from_civil(year, (int)month + 1, 1))
+        scan->failed = true;
     return epoch_days;
 }
 
@@ -324,15 +318,15 @@ static size_t format_date(const struct pq_type *type, int64_t value, char *text)
     int64_t units_per_day = type->id == DUCK_DATE ? 1 : SECONDS_PER_DAY * ticks_per_second(type);
     int64_t epoch_days = floor_divide(value, units_per_day), month = 1;
     int64_t year = 1971 + floor_divide(epoch_days * 400, 146097);
-    while (days_to_month_start(year, 1) > epoch_days) year--;
-    while (month < 12 && days_to_month_start(year, month + 1) <= epoch_days) month++;
+    while (myco_days_from_civil(year, 1, 1) > epoch_days) year--;
+    while (month < 12 && myco_days_from_civil(year, (int)month + 1, 1) <= epoch_days) month++;
     int64_t era_year = year > 0 ? year : 1 - year;
     char *pos =
         era_year > 9999 ? text + rec_integer_write(era_year, text) : put_digits(text, era_year, 4);
     *pos++ = '-';
     pos = put_digits(pos, month, 2);
     *pos++ = '-';
-    pos = put_digits(pos, epoch_days - days_to_month_start(year, month) + 1, 2);
+    pos = put_digits(pos, epoch_days - myco_days_from_civil(year, (int)month, 1) + 1, 2);
     if (type->id != DUCK_DATE) {
         *pos++ = 'T';
         pos = put_time(

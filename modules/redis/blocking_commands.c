@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/slice.h"
 #include "redis/server.h"
 
 #define TIMER_GRANULARITY_MS 5 /* Timeouts within this interval are handled together. */
@@ -179,16 +180,13 @@ bool redis_unblock(struct redis_connection *connection, bool as_error)
     return true;
 }
 
-static bool starts_with(struct myco_slice reply, const char *text)
-{
-    return reply.size >= strlen(text) && memcmp(reply.data, text, strlen(text)) == 0;
-}
-
 static bool is_empty_reply(const struct redis_blocked_command *block, struct myco_slice reply)
 {
-    return starts_with(reply, "*-1") || starts_with(reply, "$-1") || starts_with(reply, "_") ||
+    return myco__bytes_start_with(reply, myco_str("*-1")) ||
+           myco__bytes_start_with(reply, myco_str("$-1")) ||
+           myco__bytes_start_with(reply, myco_str("_")) ||
            (block->primary_lacks_wait_queue && block->has_waited && block->ignores_wrongtype &&
-               starts_with(reply, "-WRONGTYPE"));
+               myco__bytes_start_with(reply, myco_str("-WRONGTYPE")));
 }
 
 void redis_block_resume(struct redis_connection *connection)
@@ -212,13 +210,14 @@ static void on_blocking_command_reply(const struct myco_result *result, void *da
     struct redis_connection *connection = data;
     struct redis_blocked_command *blocked = &connection->wait;
     if (!redis_end_request(connection)) return;
-    if (!result->status && starts_with(result->value, "-ERR unknown command 'awaiting'")) {
+    if (!result->status &&
+        myco__bytes_start_with(result->value, myco_str("-ERR unknown command 'awaiting'"))) {
         blocked->primary_lacks_wait_queue = true;
         try_blocking_command(connection);
         return;
     }
     if (result->status || !is_empty_reply(blocked, result->value)) {
-        if (!result->status && !starts_with(result->value, "-"))
+        if (!result->status && !myco__bytes_start_with(result->value, myco_str("-")))
             myco_buf_free(
                 &connection->cancel_wait_command); /* The primary has already dequeued it. */
         redis_reply_with_result(connection, result, 1);

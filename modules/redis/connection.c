@@ -217,17 +217,6 @@ void redis_connection_update_reading(struct redis_connection *connection)
         uv_read_stop(socket);
 }
 
-static void store_peer_address(struct redis_connection *connection)
-{
-    struct sockaddr_storage peer;
-    int address_size = sizeof peer;
-    /* A connection that was reset has no address, but may still have input. */
-    connection->is_remote = true;
-    if (uv_tcp_getpeername(&connection->socket, (struct sockaddr *)&peer, &address_size)) return;
-    listener_format_address(&peer, connection->address, sizeof connection->address);
-    connection->is_remote = !listener_is_loopback(&peer);
-}
-
 void redis_connection_accept(struct redis_server *server)
 {
     struct redis_connection *connection = myco_alloc(sizeof *connection);
@@ -255,7 +244,8 @@ void redis_connection_accept(struct redis_server *server)
     connection->fd = myco_os_socket_of(&connection->socket);
     uv_tcp_nodelay(&connection->socket, 1);
     uv_tcp_keepalive(&connection->socket, 1, 300);
-    store_peer_address(connection);
+    connection->is_remote =
+        !listener_read_peer(&connection->socket, connection->address, sizeof connection->address);
     redis_local_address(
         &connection->socket, connection->local_address, sizeof connection->local_address);
     server->counts.connections++;

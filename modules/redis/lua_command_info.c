@@ -14,13 +14,12 @@ static int push_command_specs(lua_State *L)
         set_string(L, "name", spec->name);
         set_string(L, "family", spec->family);
         set_string(L, "doc", spec->doc);
-        set_integer(L, "arity", (uint64_t)spec->arity);
-        set_integer(L, "flags", spec->flags);
-        set_integer(L, "first", (uint64_t)spec->first_key);
-        set_integer(L, "last", (uint64_t)spec->last_key);
-        set_integer(L, "step", (uint64_t)spec->key_step);
-        lua_pushboolean(L, redis_has_movable_keys((enum redis_command)i));
-        lua_setfield(L, -2, "moves");
+        myco__set_integer_field(L, "arity", (uint64_t)spec->arity);
+        myco__set_integer_field(L, "flags", spec->flags);
+        myco__set_integer_field(L, "first", (uint64_t)spec->first_key);
+        myco__set_integer_field(L, "last", (uint64_t)spec->last_key);
+        myco__set_integer_field(L, "step", (uint64_t)spec->key_step);
+        myco__set_boolean(L, "moves", redis_has_movable_keys((enum redis_command)i));
         lua_rawseti(L, -2, ++count);
     }
     return 1;

@@ -123,8 +123,8 @@ static int push_latency_spikes(lua_State *L)
     lua_newtable(L);
     for (unsigned i = 0; i < diagnostics->spike_count; i++) {
         lua_createtable(L, 0, 2);
-        set_integer(L, "second", diagnostics->spikes[i].second);
-        set_integer(L, "ms", diagnostics->spikes[i].ms);
+        myco__set_integer_field(L, "second", diagnostics->spikes[i].second);
+        myco__set_integer_field(L, "ms", diagnostics->spikes[i].ms);
         lua_rawseti(L, -2, i + 1);
     }
     lua_pushinteger(L, (lua_Integer)diagnostics->highest_spike_ms);
@@ -141,12 +141,11 @@ static int push_command_stats(lua_State *L)
         const struct redis_command_stats *stats = &diagnostics->commands[i];
         if ((!stats->calls && !stats->rejected) || redis_specs[i].flags & REDIS_HIDDEN) continue;
         lua_createtable(L, REDIS_LATENCY_BUCKETS, 3);
-        lua_pushstring(L, redis_specs[i].name);
-        lua_setfield(L, -2, "name");
-        set_integer(L, "calls", stats->calls);
-        set_integer(L, "rejected", stats->rejected);
-        set_integer(L, "failed", stats->failed);
-        set_integer(L, "total_us", stats->total_us);
+        myco__set_string_field(L, "name", redis_specs[i].name);
+        myco__set_integer_field(L, "calls", stats->calls);
+        myco__set_integer_field(L, "rejected", stats->rejected);
+        myco__set_integer_field(L, "failed", stats->failed);
+        myco__set_integer_field(L, "total_us", stats->total_us);
         for (int bucket = 0; bucket < REDIS_LATENCY_BUCKETS; bucket++) {
             lua_pushinteger(L, (lua_Integer)stats->latency_histogram[bucket]);
             lua_rawseti(L, -2, bucket + 1);
@@ -162,7 +161,8 @@ static int push_error_stats(lua_State *L)
     const struct redis_diagnostics *diagnostics = &redis_check_server(L)->diagnostics;
     lua_newtable(L);
     for (unsigned i = 0; i < diagnostics->error_code_count; i++)
-        set_integer(L, diagnostics->error_codes[i].name, diagnostics->error_codes[i].count);
+        myco__set_integer_field(
+            L, diagnostics->error_codes[i].name, diagnostics->error_codes[i].count);
     return 1;
 }
 
@@ -177,10 +177,10 @@ static void set_client_counts(lua_State *L, struct redis_server *server)
         tracking += connection->tracking.mode != REDIS_TRACKING_OFF;
         cached_items += connection->subs[REDIS_TRACKED_KEY].item_count;
     }
-    set_integer(L, "waiting", waiting_count);
-    set_integer(L, "subscribers", subscribers);
-    set_integer(L, "tracking", tracking);
-    set_integer(L, "cached_items", cached_items);
+    myco__set_integer_field(L, "waiting", waiting_count);
+    myco__set_integer_field(L, "subscribers", subscribers);
+    myco__set_integer_field(L, "tracking", tracking);
+    myco__set_integer_field(L, "cached_items", cached_items);
 }
 
 /* Counts the keys on which XREADGROUP is blocked. Deleting such a key unblocks its clients. */
@@ -201,24 +201,24 @@ static int push_listener_metrics(lua_State *L)
 {
     struct redis_server *server = redis_check_server(L);
     lua_createtable(L, 0, 4);
-    set_integer(L, "connections", server->counts.connections);
-    set_integer(L, "open", server->connection_count);
-    set_integer(L, "refused", server->counts.rejected);
-    set_integer(L, "commands", server->counts.commands);
-    set_integer(L, "node", redis_node_id(server));
-    set_integer(L, "most", server->options.connections_max);
-    set_integer(L, "bytes_in", server->counts.bytes_in);
-    set_integer(L, "bytes_out", server->counts.bytes_out);
-    set_integer(L, "shards", server->topics[REDIS_SHARD_CHANNEL].item_count);
-    set_integer(L, "slow", server->counts.slow_client_disconnects);
-    set_integer(L, "gathered", server->counts.batch_delay_count);
-    set_integer(L, "channels", server->topics[REDIS_CHANNEL].item_count);
-    set_integer(L, "patterns", server->topics[REDIS_PATTERN].item_count);
-    set_integer(L, "cached", server->topics[REDIS_TRACKED_KEY].item_count);
-    set_integer(L, "prefixes", server->topics[REDIS_TRACKED_PREFIX].item_count);
-    set_integer(L, "awaited", server->topics[REDIS_AWAITED_KEY].item_count);
-    set_integer(L, "awaited_by_groups", count_keys_awaited_by_groups(server));
-    set_integer(L, "errors", server->diagnostics.error_count);
+    myco__set_integer_field(L, "connections", server->counts.connections);
+    myco__set_integer_field(L, "open", server->connection_count);
+    myco__set_integer_field(L, "refused", server->counts.rejected);
+    myco__set_integer_field(L, "commands", server->counts.commands);
+    myco__set_integer_field(L, "node", redis_node_id(server));
+    myco__set_integer_field(L, "most", server->options.connections_max);
+    myco__set_integer_field(L, "bytes_in", server->counts.bytes_in);
+    myco__set_integer_field(L, "bytes_out", server->counts.bytes_out);
+    myco__set_integer_field(L, "shards", server->topics[REDIS_SHARD_CHANNEL].item_count);
+    myco__set_integer_field(L, "slow", server->counts.slow_client_disconnects);
+    myco__set_integer_field(L, "gathered", server->counts.batch_delay_count);
+    myco__set_integer_field(L, "channels", server->topics[REDIS_CHANNEL].item_count);
+    myco__set_integer_field(L, "patterns", server->topics[REDIS_PATTERN].item_count);
+    myco__set_integer_field(L, "cached", server->topics[REDIS_TRACKED_KEY].item_count);
+    myco__set_integer_field(L, "prefixes", server->topics[REDIS_TRACKED_PREFIX].item_count);
+    myco__set_integer_field(L, "awaited", server->topics[REDIS_AWAITED_KEY].item_count);
+    myco__set_integer_field(L, "awaited_by_groups", count_keys_awaited_by_groups(server));
+    myco__set_integer_field(L, "errors", server->diagnostics.error_count);
     set_client_counts(L, server);
     return 1;
 }

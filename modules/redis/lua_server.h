@@ -5,6 +5,7 @@
 
 #include "redis/server.h"
 #include "sandbox/lua_numbers.h"
+#include "sandbox/lua_values.h"
 
 /* Returns the server in argument 1. Raises an error if it is closed. */
 struct redis_server *redis_check_server(lua_State *L);
@@ -12,12 +13,6 @@ struct redis_server *redis_check_server(lua_State *L);
 static inline struct redis_connection *get_connection_argument(lua_State *L)
 {
     return redis_find_connection(redis_check_server(L), (uint64_t)myco__check_i64(L, 2, "id"));
-}
-
-static inline void set_integer(lua_State *L, const char *name, uint64_t number)
-{
-    lua_pushinteger(L, (lua_Integer)number);
-    lua_setfield(L, -2, name);
 }
 
 static inline void set_string(lua_State *L, const char *name, const char *text)

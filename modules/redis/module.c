@@ -367,35 +367,35 @@ static void push_connection(lua_State *L, const struct redis_connection *connect
 {
     uint64_t now_ms = uv_now(connection->server->loop);
     lua_createtable(L, 0, 18);
-    set_integer(L, "id", connection->id);
-    set_integer(L, "age", (now_ms - connection->connected_ms) / 1000);
-    set_integer(L, "idle", (now_ms - connection->active_ms) / 1000);
-    set_integer(L, "database", connection->db_index);
-    set_integer(L, "protocol", connection->resp_version);
-    set_integer(L, "commands", connection->command_count);
-    set_integer(L, "unread", connection->out.size + connection->sending.size);
-    set_integer(L, "received", connection->in.size);
-    set_integer(L, "watched", connection->multi.watched_count);
-    set_integer(L, "since", connection->user_since);
-    set_integer(L, "channels", connection->subs[REDIS_CHANNEL].item_count);
-    set_integer(L, "patterns", connection->subs[REDIS_PATTERN].item_count);
-    set_integer(L, "shards", connection->subs[REDIS_SHARD_CHANNEL].item_count);
-    set_integer(L, "redirect", connection->tracking.redirect_id);
-    set_integer(L, "reads", redis_permissions_of(connection)->readable);
-    set_integer(L, "writes", redis_permissions_of(connection)->writable);
-    set_integer(L, "no_touch", connection->no_touch);
-    set_integer(L, "no_evict", connection->no_evict);
+    myco__set_integer_field(L, "id", connection->id);
+    myco__set_integer_field(L, "age", (now_ms - connection->connected_ms) / 1000);
+    myco__set_integer_field(L, "idle", (now_ms - connection->active_ms) / 1000);
+    myco__set_integer_field(L, "database", connection->db_index);
+    myco__set_integer_field(L, "protocol", connection->resp_version);
+    myco__set_integer_field(L, "commands", connection->command_count);
+    myco__set_integer_field(L, "unread", connection->out.size + connection->sending.size);
+    myco__set_integer_field(L, "received", connection->in.size);
+    myco__set_integer_field(L, "watched", connection->multi.watched_count);
+    myco__set_integer_field(L, "since", connection->user_since);
+    myco__set_integer_field(L, "channels", connection->subs[REDIS_CHANNEL].item_count);
+    myco__set_integer_field(L, "patterns", connection->subs[REDIS_PATTERN].item_count);
+    myco__set_integer_field(L, "shards", connection->subs[REDIS_SHARD_CHANNEL].item_count);
+    myco__set_integer_field(L, "redirect", connection->tracking.redirect_id);
+    myco__set_integer_field(L, "reads", redis_permissions_of(connection)->readable);
+    myco__set_integer_field(L, "writes", redis_permissions_of(connection)->writable);
+    myco__set_integer_field(L, "no_touch", connection->no_touch);
+    myco__set_integer_field(L, "no_evict", connection->no_evict);
     if (myco_map_get(&connection->server->monitor_clients, connection->id))
-        set_integer(L, "monitors", 1);
-    if (connection->tracking.no_loop) set_integer(L, "no_loop", 1);
-    if (connection->tracking.caching_flag) set_integer(L, "caching", 1);
-    if (connection->is_paused) set_integer(L, "paused", 1);
+        myco__set_integer_field(L, "monitors", 1);
+    if (connection->tracking.no_loop) myco__set_integer_field(L, "no_loop", 1);
+    if (connection->tracking.caching_flag) myco__set_integer_field(L, "caching", 1);
+    if (connection->is_paused) myco__set_integer_field(L, "paused", 1);
     set_string(L, "tracking", tracking_modes[connection->tracking.mode]);
     if (connection->wait.has_waited)
         set_string(L, "waits", redis_specs[connection->wait.name].name);
     set_string(L, "address", connection->address);
     set_string(L, "local_address", connection->local_address);
-    set_integer(L, "fd", (uint64_t)connection->fd);
+    myco__set_integer_field(L, "fd", (uint64_t)connection->fd);
     set_string(L, "name", connection->name);
     set_string(L, "subcommand", connection->subcommand);
     set_string(L, "library", connection->library);
@@ -403,7 +403,8 @@ static void push_connection(lua_State *L, const struct redis_connection *connect
     if (connection->is_logged_in) set_string(L, "user", connection->user);
     if (connection->last_command < REDIS_COMMAND_COUNT)
         set_string(L, "last", redis_specs[connection->last_command].name);
-    if (connection->multi.is_open) set_integer(L, "queued", connection->multi.command_count);
+    if (connection->multi.is_open)
+        myco__set_integer_field(L, "queued", connection->multi.command_count);
 }
 
 /* clients([id]): describes the connection `id` (nil if it has closed), or all if `id` is nil. */
@@ -516,6 +517,6 @@ int luaopen_redis(lua_State *L)
     luaL_newlib(L, functions);
     luaL_setfuncs(L, redis_command_functions, 0);
     set_string(L, "version", REDIS_VERSION);
-    set_integer(L, "process_id", (uint64_t)uv_os_getpid());
+    myco__set_integer_field(L, "process_id", (uint64_t)uv_os_getpid());
     return 1;
 }

@@ -9,6 +9,7 @@
 #include "base/json_reader.h"
 #include "base/mem.h"
 #include "base/parse_units.h"
+#include "base/slice.h"
 #include "platform/shell.h"
 #include "platform/text.h"
 
@@ -24,11 +25,6 @@ void myco_s3_credentials_free(struct myco_s3_credentials *credentials)
     myco_wipe(credentials, sizeof(*credentials));
 }
 
-static bool is_named(struct myco_slice name, const char *text)
-{
-    return name.size == strlen(text) && memcmp(name.data, text, name.size) == 0;
-}
-
 static void skip_value(struct myco_json *json)
 {
     struct myco_slice name;
@@ -40,10 +36,12 @@ static void skip_value(struct myco_json *json)
 
 static char **response_field(struct myco_aws_response *response, struct myco_slice name)
 {
-    if (is_named(name, "AccessKeyId")) return &response->key_id;
-    if (is_named(name, "SecretAccessKey")) return &response->secret;
-    if (is_named(name, "SessionToken") || is_named(name, "Token")) return &response->token;
-    return is_named(name, "Expiration") ? &response->expiration : NULL;
+    if (myco__bytes_equal(name, myco_str("AccessKeyId"))) return &response->key_id;
+    if (myco__bytes_equal(name, myco_str("SecretAccessKey"))) return &response->secret;
+    if (myco__bytes_equal(name, myco_str("SessionToken")) ||
+        myco__bytes_equal(name, myco_str("Token")))
+        return &response->token;
+    return myco__bytes_equal(name, myco_str("Expiration")) ? &response->expiration : NULL;
 }
 
 static void free_response(struct myco_aws_response *response)

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "base/buf.h"
+#include "connectors/lua_type.h"
 
 #define PARSER_TYPE "mycorrizal.xml.parser"
 
@@ -170,10 +171,7 @@ int luaopen_xml(lua_State *L)
 {
     static const luaL_Reg methods[] = {
         {"feed", feed_parser}, {"close", close_parser}, {"__gc", close_parser}, {NULL, NULL}};
-    luaL_newmetatable(L, PARSER_TYPE);
-    luaL_setfuncs(L, methods, 0);
-    lua_pushvalue(L, -1);
-    lua_setfield(L, -2, "__index");
+    connector_define_type(L, PARSER_TYPE, methods);
     lua_newtable(L);
     lua_pushcfunction(L, new_parser);
     lua_setfield(L, -2, "parser");

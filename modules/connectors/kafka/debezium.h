@@ -15,11 +15,6 @@
 #define DEBEZIUM_UNAVAILABLE        "__debezium_unavailable_value"
 #define DEBEZIUM_UNAVAILABLE_BASE64 "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ=="
 
-static inline bool ka_text_equals(struct myco_slice text, const char *expected)
-{
-    return text.size == strlen(expected) && memcmp(text.data, expected, text.size) == 0;
-}
-
 /* Returns a member of a map. Its type is REC_ABSENT if there is none. */
 struct rec_cell debezium_get_member(
     const struct rec_batch *batch, struct rec_cell map, const char *name);

@@ -34,7 +34,7 @@ struct rec_cell debezium_get_member(
 
 bool debezium_equals(const struct rec_batch *batch, struct rec_cell value, const char *expected)
 {
-    return value.type == REC_STRING && ka_text_equals(rec_cell_text(batch, value), expected);
+    return value.type == REC_STRING && rec_text_equals(rec_cell_text(batch, value), expected);
 }
 
 bool debezium_parse_json(struct rec_batch *batch, struct rec_cell text, struct rec_cell *value)
@@ -77,7 +77,7 @@ bool debezium_is_toast_placeholder(struct myco_slice text)
          "97,108,117,101]")};
     if (text.size < sizeof DEBEZIUM_UNAVAILABLE - 1) return false;
     for (size_t i = 0; i < sizeof forms / sizeof *forms; i++)
-        if (ka_text_equals(text, forms[i])) return true;
+        if (rec_text_equals(text, forms[i])) return true;
     return false;
 }
 
@@ -150,7 +150,7 @@ static bool read_decimal(
         text.data[i] = text.data[text.size - 1 - i];
         text.data[text.size - 1 - i] = digit;
     }
-    bool is_zero = ka_text_equals(myco_buf_as_slice(&text), "0");
+    bool is_zero = rec_text_equals(myco_buf_as_slice(&text), "0");
     for (; scale < 0 && !is_zero; scale++) myco_buf_u8(&text, '0');
     bool is_stored = set_value_and_free(batch, value, scale > 0 ? REC_DECIMAL : REC_INTEGER, &text);
     value->flags |= REC_EXACT;
@@ -220,11 +220,11 @@ static const char *infinite_timestamp_text(const struct rec_batch *batch, struct
 {
     if (value.type != REC_INTEGER && value.type != REC_STRING) return NULL;
     struct myco_slice digits = rec_cell_text(batch, value);
-    if (ka_text_equals(digits, "9223372036854775807") ||
-        ka_text_equals(digits, "9223372036825200000"))
+    if (rec_text_equals(digits, "9223372036854775807") ||
+        rec_text_equals(digits, "9223372036825200000"))
         return "infinity";
-    if (ka_text_equals(digits, "-9223372036854775808") ||
-        ka_text_equals(digits, "-9223372036832400000"))
+    if (rec_text_equals(digits, "-9223372036854775808") ||
+        rec_text_equals(digits, "-9223372036832400000"))
         return "-infinity";
     return NULL;
 }

@@ -178,9 +178,9 @@ static struct message_fingerprint fingerprint_of(const rd_kafka_message_t *messa
 static void push_fingerprint(lua_State *L, struct message_fingerprint fingerprint)
 {
     lua_createtable(L, 0, 3);
-    record_set_integer(L, "offset", fingerprint.offset);
-    record_set_integer(L, "time", fingerprint.time_ms);
-    record_set_integer(L, "hash", fingerprint.hash);
+    myco__set_integer_field(L, "offset", fingerprint.offset);
+    myco__set_integer_field(L, "time", fingerprint.time_ms);
+    myco__set_integer_field(L, "hash", fingerprint.hash);
 }
 
 static int push_message_error(lua_State *L, const rd_kafka_message_t *message)

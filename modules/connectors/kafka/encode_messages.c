@@ -18,7 +18,8 @@ struct rec_cell ka_draft_get_field(struct ka_draft *draft, struct myco_slice nam
 bool ka_draft_field_equals(struct ka_draft *draft, const char *name, const char *expected)
 {
     struct rec_cell cell = ka_draft_get_field(draft, myco_str(name));
-    return cell.type == REC_STRING && ka_text_equals(rec_plain_text(draft->batch, &cell), expected);
+    return cell.type == REC_STRING &&
+           rec_text_equals(rec_plain_text(draft->batch, &cell), expected);
 }
 
 struct rec_cell ka_draft_old_value(
@@ -190,7 +191,7 @@ int ka_draft_messages(lua_State *L)
     lua_Integer size_max = myco__opt_i64(L, -1, "largest", 0);
     draft.value_field = ka_get_string(L, OPTIONS, "value");
     draft.headers_field = ka_get_string(L, OPTIONS, "headers");
-    bool is_debezium = ka_text_equals(ka_get_string(L, OPTIONS, "as"), "debezium");
+    bool is_debezium = rec_text_equals(ka_get_string(L, OPTIONS, "as"), "debezium");
     draft.now_ms = (int64_t)(myco_os_wall_ns() / 1000000);
     myco_buf_clear(&self->transaction_messages);
     lua_settop(L, ROUTES);

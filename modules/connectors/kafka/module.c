@@ -233,29 +233,25 @@ static int create_topic(lua_State *L)
 
 static int init_transactions(lua_State *L)
 {
-    struct myco_buf no_args = {0};
-    ka_submit(ka_check_client(L)->client, KA_INIT_TRANSACTIONS, &no_args);
+    ka_submit(ka_check_client(L)->client, KA_INIT_TRANSACTIONS, &(struct myco_buf){0});
     return 0;
 }
 
 static int list_topics(lua_State *L)
 {
-    struct myco_buf no_args = {0};
-    ka_submit(ka_check_client(L)->client, KA_LIST_TOPICS, &no_args);
+    ka_submit(ka_check_client(L)->client, KA_LIST_TOPICS, &(struct myco_buf){0});
     return 0;
 }
 
 static int stop_consuming(lua_State *L)
 {
-    struct myco_buf no_args = {0};
-    ka_submit(ka_check_client(L)->client, KA_STOP_CONSUMING, &no_args);
+    ka_submit(ka_check_client(L)->client, KA_STOP_CONSUMING, &(struct myco_buf){0});
     return 0;
 }
 
 static int submit_shutdown(lua_State *L)
 {
-    struct myco_buf no_args = {0};
-    ka_submit(ka_check_client(L)->client, KA_SHUT_DOWN, &no_args);
+    ka_submit(ka_check_client(L)->client, KA_SHUT_DOWN, &(struct myco_buf){0});
     return 0;
 }
 
@@ -270,9 +266,9 @@ int ka_push_error(lua_State *L, const struct ka_error *error)
 {
     lua_pushnil(L);
     lua_createtable(L, 0, 3);
-    record_set_string(L, "name", rd_kafka_err2name(error->code));
-    record_set_string(L, "message", error->message);
-    record_set_boolean(L, "fatal", error->is_fatal);
+    myco__set_string_field(L, "name", rd_kafka_err2name(error->code));
+    myco__set_string_field(L, "message", error->message);
+    myco__set_boolean(L, "fatal", error->is_fatal);
     return 2;
 }
 
@@ -336,8 +332,7 @@ int luaopen_kafka(lua_State *L)
         {"close", close_client}, {"__gc", close_client}, {"__close", close_client}, {NULL, NULL}};
     connector_define_type(L, KA_CLIENT_METATABLE, methods);
     lua_newtable(L);
-    lua_pushcfunction(L, open_client);
-    lua_setfield(L, -2, "open");
-    record_set_integer(L, "version", rd_kafka_version());
+    myco__set_function_field(L, "open", open_client);
+    myco__set_integer_field(L, "version", rd_kafka_version());
     return 1;
 }

@@ -56,7 +56,6 @@ struct binlog_column {
 
 /* These read a little-endian or big-endian unsigned integer of up to 8 bytes. */
 uint64_t binlog_read_le(struct myco_reader *reader, size_t size);
-uint64_t binlog_read_big_endian(struct myco_reader *reader, size_t size);
 
 /* These functions append a value as the server prints it, and return false if it is invalid. */
 bool binlog_print_double(struct myco_buf *out, double value);

@@ -60,9 +60,9 @@ static int decode_events(lua_State *L)
     lua_pushstring(L, names[result]);
     switch (result) {
     case BINLOG_STATEMENT:
-        record_push_slice(L, decoder->detail.text);
-        record_push_slice(L, decoder->detail.database);
-        record_push_slice(L, decoder->detail.variables);
+        myco__push_slice(L, decoder->detail.text);
+        myco__push_slice(L, decoder->detail.database);
+        myco__push_slice(L, decoder->detail.variables);
         return 4;
     case BINLOG_NEED_TABLE:
     case BINLOG_CHANGED:
@@ -70,9 +70,9 @@ static int decode_events(lua_State *L)
     case BINLOG_UPDATED:
     case BINLOG_PARTIAL_ROW:
     case BINLOG_PARTIAL_JSON:
-    case BINLOG_XA: record_push_slice(L, myco_buf_as_slice(&decoder->current->table_map)); return 2;
+    case BINLOG_XA: myco__push_slice(L, myco_buf_as_slice(&decoder->current->table_map)); return 2;
     case BINLOG_NO_CHARACTER:
-        record_push_slice(L, myco_buf_as_slice(&decoder->current->table_map));
+        myco__push_slice(L, myco_buf_as_slice(&decoder->current->table_map));
         lua_pushinteger(L, (lua_Integer)decoder->detail.column + 1);
         return 3;
     case BINLOG_UNKNOWN_EVENT: lua_pushinteger(L, decoder->detail.type); return 2;
@@ -94,7 +94,7 @@ static int take_gtid_ranges(lua_State *L)
         const struct binlog_gtid_range *range = &decoder->gtid_ranges[i];
         const uint64_t numbers[] = {range->first, range->last, range->server_id};
         lua_createtable(L, 4, 0);
-        record_push_slice(L, (struct myco_slice){range->source, range->source_size});
+        myco__push_slice(L, (struct myco_slice){range->source, range->source_size});
         lua_rawseti(L, -2, 1);
         for (int n = 0; n < 3; n++) {
             lua_pushinteger(L, (lua_Integer)numbers[n]);
@@ -125,7 +125,7 @@ static int list_changed_tables(lua_State *L)
     lua_newtable(L);
     for (uint32_t i = 0; i < log->slot_count; i++) {
         if (log->table_slots[i].last_transaction != log->transaction_seq) continue;
-        record_push_slice(L, myco_buf_as_slice(&log->table_slots[i].table_map));
+        myco__push_slice(L, myco_buf_as_slice(&log->table_slots[i].table_map));
         lua_rawseti(L, -2, ++count);
     }
     return 1;

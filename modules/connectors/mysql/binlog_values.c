@@ -20,7 +20,7 @@ uint64_t binlog_read_le(struct myco_reader *reader, size_t size)
     return value;
 }
 
-uint64_t binlog_read_big_endian(struct myco_reader *reader, size_t size)
+static uint64_t binlog_read_big_endian(struct myco_reader *reader, size_t size)
 {
     struct myco_slice bytes = myco_read_bytes(reader, size);
     uint64_t value = 0;

@@ -186,9 +186,9 @@ static int push_error(lua_State *L, const struct my_response *response)
 {
     lua_pushnil(L);
     lua_createtable(L, 0, 3);
-    record_set_integer(L, "code", response->error_code);
-    record_set_string(L, "state", response->sqlstate);
-    record_set_string(L, "message", response->message);
+    myco__set_integer_field(L, "code", response->error_code);
+    myco__set_string_field(L, "state", response->sqlstate);
+    myco__set_string_field(L, "message", response->message);
     return 2;
 }
 
@@ -242,13 +242,13 @@ static int list_columns(lua_State *L)
     for (uint32_t i = 0; i < response->column_count; i++) {
         uint8_t decoding = myco_read_u8(&columns);
         lua_createtable(L, 0, 4);
-        record_set_boolean(L, "json", decoding == MY_DECODE_JSON);
-        record_set_boolean(L, "float", decoding == MY_DECODE_FLOAT);
-        record_set_boolean(L, "word", decoding == MY_DECODE_ENUM);
+        myco__set_boolean(L, "json", decoding == MY_DECODE_JSON);
+        myco__set_boolean(L, "float", decoding == MY_DECODE_FLOAT);
+        myco__set_boolean(L, "word", decoding == MY_DECODE_ENUM);
         struct myco_slice name = myco_read_slice(&columns);
-        record_set_bytes(L, "name", name.data, name.size);
+        myco__set_slice_field(L, "name", myco_bytes(name.data, name.size));
         struct myco_slice type = myco_read_slice(&columns);
-        record_set_bytes(L, "type", type.data, type.size);
+        myco__set_slice_field(L, "type", myco_bytes(type.data, type.size));
         lua_rawseti(L, -2, (lua_Integer)i + 1);
     }
     return 1;

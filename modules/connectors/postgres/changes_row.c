@@ -286,10 +286,10 @@ void change_describe_pending_update(
     const struct change_table *table = changes->table;
     lua_Integer list_length = 0;
     lua_createtable(L, 0, 4);
-    record_set_integer(L, "oid", table->oid);
-    record_set_integer(L, "transaction", changes->xid);
-    record_set_boolean(L, "changes_key", changes->pending_changes_key);
-    record_set_boolean(
+    myco__set_integer_field(L, "oid", table->oid);
+    myco__set_integer_field(L, "transaction", changes->xid);
+    myco__set_boolean(L, "changes_key", changes->pending_changes_key);
+    myco__set_boolean(
         L, "is_needed", needs_lookup(table, changes->cells, changes->pending_changes_key));
     lua_newtable(L); /* key */
     lua_newtable(L); /* missing */

@@ -30,21 +30,21 @@ const char *message_read_string(struct pg_message *message)
 void change_push_relation_message(lua_State *L, struct pg_message message)
 {
     lua_createtable(L, 0, 5);
-    record_set_integer(L, "oid", (lua_Integer)pg_message_read_uint(&message, 4));
+    myco__set_integer_field(L, "oid", pg_message_read_uint(&message, 4));
     const char *schema = message_read_string(&message), *name = message_read_string(&message);
     if (!*schema) schema = "pg_catalog";
-    record_set_string(L, "schema", schema);
+    myco__set_string_field(L, "schema", schema);
     lua_pushfstring(L, "%s.%s", schema, name);
     lua_setfield(L, -2, "name");
-    record_set_boolean(L, "full", pg_message_read_uint(&message, 1) == 'f');
+    myco__set_boolean(L, "full", pg_message_read_uint(&message, 1) == 'f');
     uint64_t column_count = pg_message_read_uint(&message, 2);
     lua_createtable(L, (int)column_count, 0);
     for (uint64_t i = 0; i < column_count && !message.is_malformed; i++) {
         lua_createtable(L, 0, 4);
-        record_set_boolean(L, "key", pg_message_read_uint(&message, 1) & 1);
-        record_set_string(L, "name", message_read_string(&message));
-        record_set_integer(L, "type", (lua_Integer)pg_message_read_uint(&message, 4));
-        record_set_integer(L, "modifier", (int32_t)pg_message_read_uint(&message, 4));
+        myco__set_boolean(L, "key", pg_message_read_uint(&message, 1) & 1);
+        myco__set_string_field(L, "name", message_read_string(&message));
+        myco__set_integer_field(L, "type", pg_message_read_uint(&message, 4));
+        myco__set_integer_field(L, "modifier", (int32_t)pg_message_read_uint(&message, 4));
         lua_rawseti(L, -2, (lua_Integer)i + 1);
     }
     lua_setfield(L, -2, "columns");

@@ -14,6 +14,7 @@
 #include "platform/uv_errno.h"
 #include "postgres.h"
 #include "sandbox/lua_numbers.h"
+#include "sandbox/lua_values.h"
 
 #define SESSION_TYPE        "mycorrizal.postgres.session"
 #define CONN_PARAMS_MAX     64
@@ -187,7 +188,8 @@ static void push_error(lua_State *L, const struct session *session)
         {PG_DIAG_CONSTRAINT_NAME, "constraint"}};
     lua_createtable(L, 0, 4);
     for (size_t i = 0; i < sizeof fields / sizeof *fields; i++)
-        record_set_string(L, fields[i].name, PQresultErrorField(session->result, fields[i].code));
+        myco__set_string_field(
+            L, fields[i].name, PQresultErrorField(session->result, fields[i].code));
     if (PQresultErrorField(session->result, PG_DIAG_MESSAGE_PRIMARY)) return;
     push_libpq_error(L, session);
     lua_setfield(L, -3, "message");
@@ -262,9 +264,9 @@ static int describe_columns(lua_State *L)
     lua_createtable(L, column_count, 0);
     for (int i = 0; i < column_count; i++) {
         lua_createtable(L, 0, 3);
-        record_set_string(L, "name", PQfname(session->result, i));
-        record_set_integer(L, "type", PQftype(session->result, i));
-        record_set_integer(L, "modifier", PQfmod(session->result, i));
+        myco__set_string_field(L, "name", PQfname(session->result, i));
+        myco__set_integer_field(L, "type", PQftype(session->result, i));
+        myco__set_integer_field(L, "modifier", PQfmod(session->result, i));
         lua_rawseti(L, -2, i + 1);
     }
     return 1;
@@ -368,7 +370,7 @@ static int parse_conninfo(lua_State *L)
     }
     lua_newtable(L);
     for (const PQconninfoOption *option = options; option->keyword; option++)
-        record_set_string(L, option->keyword, option->val);
+        myco__set_string_field(L, option->keyword, option->val);
     PQconninfoFree(options);
     return 1;
 }
@@ -398,8 +400,6 @@ void pg_register_session(lua_State *L)
         {"pid", backend_pid}, {"is_idle", is_outside_transaction}, {"close", close_session},
         {"__gc", close_session}, {"__close", close_session}, {NULL, NULL}};
     connector_define_type(L, SESSION_TYPE, methods);
-    lua_pushcfunction(L, connect_start);
-    lua_setfield(L, -2, "connect");
-    lua_pushcfunction(L, parse_conninfo);
-    lua_setfield(L, -2, "parse");
+    myco__set_function_field(L, "connect", connect_start);
+    myco__set_function_field(L, "parse", parse_conninfo);
 }

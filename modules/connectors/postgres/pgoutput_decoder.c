@@ -230,8 +230,8 @@ static int push_result(lua_State *L, struct change_decoder *changes, enum decode
     if (result != DECODE_RELATION) return 1;
     message.pos += 26; /* Skip the XLogData header and the message type. */
     change_push_relation_message(L, message);
-    record_set_integer(L, "after", changes->previous_relation_oid);
-    record_set_integer(L, "commit", (lua_Integer)changes->commit_lsn);
+    myco__set_integer_field(L, "after", changes->previous_relation_oid);
+    myco__set_integer_field(L, "commit", changes->commit_lsn);
     return 2;
 }
 
@@ -353,8 +353,8 @@ static int take_truncates(lua_State *L)
         memcpy(oid_and_xid, changes->truncated_tables.data + i * sizeof oid_and_xid,
             sizeof oid_and_xid);
         lua_createtable(L, 0, 2);
-        record_set_integer(L, "oid", oid_and_xid[0]);
-        record_set_integer(L, "transaction", oid_and_xid[1]);
+        myco__set_integer_field(L, "oid", oid_and_xid[0]);
+        myco__set_integer_field(L, "transaction", oid_and_xid[1]);
         lua_rawseti(L, -2, (lua_Integer)i + 1);
     }
     myco_buf_clear(&changes->truncated_tables);

@@ -4,6 +4,7 @@
 
 local native <const> = require "mycorrizal.modules.native"
 local poll <const> = require "mycorrizal.io.poll"
+local read_time <const> = require("mycorrizal.text").read_time
 local task <const> = require "mycorrizal.task"
 
 local M <const> = {}
@@ -161,19 +162,6 @@ end
 ---@return string[]? elements nil if the document is incomplete
 function Client:parse_xml_elements(response, ...) return self.library.elements(response.body, ...) end
 
--- Converts "2009-10-12T17:50:30.123Z" to milliseconds since 1970, with Howard Hinnant's days_from_civil() algorithm.
-local function parse_time_ms(text)
-  local time_fields = { text:match("^(%d+)-(%d+)-(%d+)T(%d+):(%d+):(%d+)%.?(%d*)") }
-  if not time_fields[1] then return 0 end
-  time_fields[7] = (time_fields[7] .. "000"):sub(1, 3)
-  for i, digits in ipairs(time_fields) do time_fields[i] = math.tointeger(tonumber(digits)) end
-  local year, month, day, hour, minute, second, ms = table.unpack(time_fields)
-  if month <= 2 then year = year - 1 end
-  local year_of_era, day_of_year = year % 400, (153 * ((month + 9) % 12) + 2) // 5 + day - 1
-  local days = year // 400 * 146097 + year_of_era * 365 + year_of_era // 4 - year_of_era // 100 + day_of_year - 719468
-  return (((days * 24 + hour) * 60 + minute) * 60 + second) * 1000 + ms
-end
-
 ---@class connectors.s3.object
 ---@field key string
 ---@field etag string
@@ -185,7 +173,7 @@ end
 ---@field turn integer? the object's sequence number, if it was read before a restart and a destination already has it
 
 local LISTING_FIELD_SETTERS <const> = {
-  LastModified = function(object, text) object.modified = parse_time_ms(text) end,
+  LastModified = function(object, text) object.modified = read_time(text:match "^[%d-]+T[%d:.]+" or "") or 0 end,
   ETag = function(object, text) object.etag = text end,
   Size = function(object, text) object.size = math.tointeger(tonumber(text)) or 0 end,
   StorageClass = function(object, text) object.class = text end,

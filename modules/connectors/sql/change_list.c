@@ -93,9 +93,9 @@ static bool add_cascade(lua_State *L, struct rec_batch *batch, uint32_t row_inde
             return false;
         }
         struct myco_slice text = rec_plain_text(batch, &batch->cells[row->first_cell + index]);
-        record_set_bytes(L, fields[i], text.data, text.size);
+        myco__set_slice_field(L, fields[i], myco_bytes(text.data, text.size));
     }
-    record_set_integer(L, "row", (lua_Integer)row_index + 1);
+    myco__set_integer_field(L, "row", row_index + 1);
     lua_rawseti(L, list, luaL_len(L, list) + 1);
     return true;
 }

@@ -253,7 +253,7 @@ void rows_reject_row(lua_State *L, struct row_encoder *rows, int rejected, uint3
     const struct column *column, bool is_too_wide)
 {
     lua_createtable(L, 0, 4);
-    record_set_integer(L, "row", (lua_Integer)row + 1);
+    myco__set_integer_field(L, "row", row + 1);
     if (column) {
         lua_pushlstring(L, column->name.data, column->name.size);
         lua_pushvalue(L, -1);
@@ -263,7 +263,7 @@ void rows_reject_row(lua_State *L, struct row_encoder *rows, int rejected, uint3
     lua_pushlstring(L, (const char *)rows->reason.data, rows->reason.size);
     if (column) lua_concat(L, 3);
     lua_setfield(L, -2, "reason");
-    record_set_boolean(L, "wide", is_too_wide);
+    myco__set_boolean(L, "wide", is_too_wide);
     lua_rawseti(L, rejected, (lua_Integer)lua_rawlen(L, rejected) + 1);
     myco_buf_clear(&rows->reason);
 }
@@ -604,12 +604,12 @@ static void push_row_group(lua_State *L, const struct row_encoder *rows, uint32_
     const struct row_entry *entry = &rows->entries[from];
     const struct column_set *set = &rows->sets[entry->column_set];
     lua_createtable(L, 0, 7);
-    record_set_integer(L, "from", (lua_Integer)from + 1);
-    record_set_integer(L, "to", to);
-    record_set_string(L, "what", names[entry->action]);
-    record_set_integer(L, "stage", entry->stage);
-    record_set_integer(L, "row", (lua_Integer)entry->row + 1);
-    record_set_boolean(L, "may_miss", entry->may_be_missing);
+    myco__set_integer_field(L, "from", from + 1);
+    myco__set_integer_field(L, "to", to);
+    myco__set_string_field(L, "what", names[entry->action]);
+    myco__set_integer_field(L, "stage", entry->stage);
+    myco__set_integer_field(L, "row", entry->row + 1);
+    myco__set_boolean(L, "may_miss", entry->may_be_missing);
     push_column_numbers(L, rows, set->columns);
     lua_setfield(L, -2, "columns");
 }

@@ -81,11 +81,11 @@ static int push_columns(lua_State *L)
     struct myco_reader columns = myco_reader(response->columns.data, response->columns.size);
     lua_createtable(L, (int)response->column_count, 0);
     for (uint32_t i = 0; i < response->column_count; i++) {
-        record_push_slice(L, myco_read_slice(&columns));
+        myco__push_slice(L, myco_read_slice(&columns));
         lua_pushvalue(L, -1);
         lua_rawseti(L, -3, (lua_Integer)i + 1);
         myco_read_u8(&columns);
-        record_push_slice(L, myco_read_slice(&columns));
+        myco__push_slice(L, myco_read_slice(&columns));
         lua_rawset(L, -3); /* The list also maps each name to its declared type. */
     }
     return 1;
@@ -113,7 +113,7 @@ static void push_value(lua_State *L, struct myco_reader *values)
     case SQ_TAG_NULL: lua_pushnil(L); return;
     case SQ_TAG_INTEGER: lua_pushinteger(L, (lua_Integer)myco_read_u64(values)); return;
     case SQ_TAG_FLOAT: lua_pushnumber(L, sq_read_float(values)); return;
-    default: record_push_slice(L, myco_read_slice(values));
+    default: myco__push_slice(L, myco_read_slice(values));
     }
 }
 
@@ -139,9 +139,10 @@ static void push_failures(lua_State *L, const struct sq_response *response)
     lua_createtable(L, (int)response->failure_count, 0);
     for (uint32_t i = 0; i < response->failure_count; i++) {
         lua_createtable(L, 0, 2);
-        record_set_integer(L, "number", (lua_Integer)myco_read_u32(&failures));
+        myco__set_integer_field(L, "number", myco_read_u32(&failures));
         struct myco_slice reason = myco_read_slice(&failures);
-        if (reason.size > 0) record_set_bytes(L, "reason", reason.data, reason.size);
+        if (reason.size > 0)
+            myco__set_slice_field(L, "reason", myco_bytes(reason.data, reason.size));
         lua_rawseti(L, -2, (lua_Integer)i + 1);
     }
 }
@@ -158,8 +159,8 @@ static int take_response(lua_State *L)
     if (response->error_code) {
         lua_pushnil(L);
         lua_createtable(L, 0, 2);
-        record_set_integer(L, "code", response->error_code);
-        record_set_string(L, "message", response->message);
+        myco__set_integer_field(L, "code", response->error_code);
+        myco__set_string_field(L, "message", response->message);
         return 2;
     }
     if (response->has_row_page) {

@@ -331,6 +331,17 @@ static bool is_scanned_in_one_call(const struct myco_container *container)
     return !container->hashed || redis_compact_encoding(container);
 }
 
+/* Implements LLEN, SCARD and ZCARD. */
+void redis_do_llen(struct redis_call *call)
+{
+    enum myco_type type = call->command == REDIS_DO_llen    ? MYCO_TYPE_LIST
+                          : call->command == REDIS_DO_scard ? MYCO_TYPE_SET
+                                                            : MYCO_TYPE_SORTED;
+    const struct myco_container *container;
+    if (redis_lookup_container(call, call->arguments[1], type, &container))
+        myco_resp_integer(call->out, (int64_t)redis_count(container));
+}
+
 /* Implements HSCAN, SSCAN and ZSCAN: KEY cursor [MATCH pattern] [COUNT count]. The cursor stays valid when the collection is edited. */
 void redis_do_hscan(struct redis_call *call)
 {

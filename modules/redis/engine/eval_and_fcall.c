@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "base/slice.h"
 #include "redis/engine/containers.h"
 #include "redis/engine/long_run.h"
 #include "redis/engine/run_report.h"
@@ -409,11 +410,6 @@ static struct myco_slice take_delimited_text(struct myco_slice *remaining, const
     return myco_bytes(text, token_size);
 }
 
-static bool text_equals(struct myco_slice word, const char *text)
-{
-    return word.size == strlen(text) && memcmp(word.data, text, word.size) == 0;
-}
-
 static bool shebang_error(const struct redis_call *call, const char *reason, struct myco_slice word)
 {
     myco_resp_error(call->out, "ERR %s: %.*s", reason, REDIS_PRINT_ARGS(word));
@@ -426,7 +422,7 @@ static bool read_flags(const struct redis_call *call, struct myco_slice list, un
     while (list.size) {
         struct myco_slice flag = take_delimited_text(&list, ",");
         unsigned bit = 0;
-        while (names[bit] && !text_equals(flag, names[bit])) bit++;
+        while (names[bit] && !myco__bytes_equal(flag, myco_str(names[bit]))) bit++;
         if (!names[bit]) return shebang_error(call, "Unexpected flag in script shebang", flag);
         *flags |= 1u << bit;
     }
@@ -441,12 +437,13 @@ static bool read_shebang(
     if (!shebang->is_present) return true;
     if (!line.size) return redis_reject(call, "ERR Invalid script shebang");
     struct myco_slice engine_token = take_delimited_text(&line, " \t\r");
-    if (!text_equals(engine_token, "#!lua"))
+    if (!myco__bytes_equal(engine_token, myco_str("#!lua")))
         return shebang_error(call, "Unexpected engine in script shebang", engine_token);
     while (line.size) {
         struct myco_slice option = take_delimited_text(&line, " \t\r"), value = option;
         if (!option.size) continue;
-        if (!text_equals(take_delimited_text(&value, "="), "flags") || option.size < sizeof "flags")
+        if (!myco__bytes_equal(take_delimited_text(&value, "="), myco_str("flags")) ||
+            option.size < sizeof "flags")
             return shebang_error(call, "Unknown lua shebang option", option);
         if (!read_flags(call, value, &shebang->flags)) return false;
     }
@@ -578,7 +575,7 @@ void redis_do_killscript(struct redis_call *call)
         myco_resp_integer(call->out, 0);
         return;
     }
-    bool is_same_kind = text_equals(call->arguments[1], script_kind(script->call));
+    bool is_same_kind = myco__bytes_equal(call->arguments[1], myco_str(script_kind(script->call)));
     if (is_same_kind) script->killed_by = script_kind(script->call);
     myco_resp_integer(call->out, is_same_kind ? 1 : -1);
 }

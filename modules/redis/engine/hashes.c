@@ -39,21 +39,13 @@ void redis_do_hmget(struct redis_call *call)
         reply_field(call, hash, call->arguments[i]);
 }
 
-void redis_do_hexists(struct redis_call *call)
-{
-    const struct myco_container *hash;
-    struct myco_slice value;
-    if (lookup_hash(call, &hash))
-        myco_resp_integer(call->out, redis_hash_find(call->run, hash, call->arguments[2], &value));
-}
-
 void redis_do_hstrlen(struct redis_call *call)
 {
     const struct myco_container *hash;
     struct myco_slice value = {NULL, 0};
     if (!lookup_hash(call, &hash)) return;
-    redis_hash_find(call->run, hash, call->arguments[2], &value);
-    myco_resp_integer(call->out, (int64_t)value.size);
+    bool exists = redis_hash_find(call->run, hash, call->arguments[2], &value);
+    myco_resp_integer(call->out, call->command == REDIS_DO_hexists ? exists : (int64_t)value.size);
 }
 
 void redis_do_hlen(struct redis_call *call)

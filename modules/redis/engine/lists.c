@@ -20,12 +20,6 @@ static bool resolve_index(const struct myco_container *list, int64_t index, uint
     return index >= 0 && index < list_length;
 }
 
-void redis_do_llen(struct redis_call *call)
-{
-    const struct myco_container *list;
-    if (open_list(call, &list)) myco_resp_integer(call->out, (int64_t)redis_count(list));
-}
-
 void redis_do_lindex(struct redis_call *call)
 {
     const struct myco_container *list;
@@ -312,12 +306,23 @@ void redis_do_lpos(struct redis_call *call)
     if (count < 0 && !search.match_count) myco_resp_null(call->out, call->run->resp_version);
 }
 
-/* Moves one element between two lists. If both keys are the same, this rotates the list. */
-static void move_element(struct redis_call *call, bool from_last, bool to_last)
+static bool read_left_or_right(const struct redis_call *call, uint32_t argument, bool *is_right)
+{
+    *is_right = redis_is_word(call->arguments[argument], "right");
+    if (*is_right || redis_is_word(call->arguments[argument], "left")) return true;
+    return redis_reject(call, REDIS_ERR_SYNTAX);
+}
+
+/* Implements LMOVE source destination LEFT|RIGHT LEFT|RIGHT, and RPOPLPUSH. If both keys are the same, this rotates the list. */
+void redis_do_lmove(struct redis_call *call)
 {
     const struct myco_container *from, *to;
     struct myco__element element;
     struct myco_buf edits = {0};
+    bool from_last = true, to_last = false;
+    if (call->command == REDIS_DO_lmove &&
+        !(read_left_or_right(call, 3, &from_last) && read_left_or_right(call, 4, &to_last)))
+        return;
     if (!redis_lookup_container(call, call->arguments[1], MYCO_TYPE_LIST, &from)) return;
     if (!from) {
         myco_resp_null(call->out, call->run->resp_version);
@@ -341,24 +346,4 @@ static void move_element(struct redis_call *call, bool from_last, bool to_last)
     else
         myco_edit_insert(&edits, to_last ? -1 : 0, value);
     redis_apply_edits(call, call->arguments[2], &edits, &to);
-}
-
-void redis_do_rpoplpush(struct redis_call *call)
-{
-    move_element(call, true, false);
-}
-
-static bool read_left_or_right(const struct redis_call *call, uint32_t argument, bool *is_right)
-{
-    *is_right = redis_is_word(call->arguments[argument], "right");
-    if (*is_right || redis_is_word(call->arguments[argument], "left")) return true;
-    return redis_reject(call, REDIS_ERR_SYNTAX);
-}
-
-/* LMOVE source destination LEFT|RIGHT LEFT|RIGHT */
-void redis_do_lmove(struct redis_call *call)
-{
-    bool from_last, to_last;
-    if (read_left_or_right(call, 3, &from_last) && read_left_or_right(call, 4, &to_last))
-        move_element(call, from_last, to_last);
 }

@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "base/slice.h"
 
 #define LINEAR_SEARCH_MAX      8
 #define FIRST_INDEXED_CAPACITY 128
@@ -22,17 +23,13 @@ void redis_pending_writes_free(struct redis_pending_writes *pending)
     myco_free(pending->undos);
 }
 
-static bool keys_equal(struct myco_slice a, struct myco_slice b)
-{
-    return a.size == b.size && memcmp(a.data, b.data, a.size) == 0;
-}
-
 /* Returns the index slot that holds the key, or the free slot where it would be inserted. */
 static uint32_t *slot_of(const struct redis_pending_writes *pending, struct myco_slice key)
 {
     uint32_t mask = pending->index_size - 1;
     uint32_t slot = (uint32_t)myco_hash(key.data, key.size) & mask;
-    while (pending->index[slot] && !keys_equal(pending->writes[pending->index[slot] - 1].key, key))
+    while (pending->index[slot] &&
+           !myco__bytes_equal(pending->writes[pending->index[slot] - 1].key, key))
         slot = (slot + 1) & mask;
     return &pending->index[slot];
 }
@@ -45,7 +42,7 @@ static struct myco_write *find_write(
         return index ? &pending->writes[index - 1] : NULL;
     }
     for (uint32_t i = 0; i < pending->write_count; i++)
-        if (keys_equal(pending->writes[i].key, key)) return &pending->writes[i];
+        if (myco__bytes_equal(pending->writes[i].key, key)) return &pending->writes[i];
     return NULL;
 }
 

@@ -97,6 +97,8 @@ bool redis_add_float(struct redis_call *call, const struct myco_slice *current,
 #define redis_do_bzpopmax             redis_do_blpop
 #define redis_do_bzpopmin             redis_do_blpop
 #define redis_do_copy_to              redis_do_restore
+#define redis_do_decr                 redis_do_incr
+#define redis_do_decrby               redis_do_incr
 #define redis_do_eval_ro              redis_do_eval
 #define redis_do_evalsha_ro           redis_do_evalsha
 #define redis_do_expireat             redis_do_expire
@@ -108,6 +110,7 @@ bool redis_add_float(struct redis_call *call, const struct myco_slice *current,
 #define redis_do_georadiusbymember_ro redis_do_georadius
 #define redis_do_geosearch            redis_do_georadius
 #define redis_do_geosearchstore       redis_do_georadius
+#define redis_do_hexists              redis_do_hstrlen
 #define redis_do_hexpireat            redis_do_hexpire
 #define redis_do_hexpiretime          redis_do_httl
 #define redis_do_hkeys                redis_do_hgetall
@@ -117,6 +120,7 @@ bool redis_add_float(struct redis_call *call, const struct myco_slice *current,
 #define redis_do_hpexpiretime         redis_do_httl
 #define redis_do_hpttl                redis_do_httl
 #define redis_do_hvals                redis_do_hgetall
+#define redis_do_incrby               redis_do_incr
 #define redis_do_lpushx               redis_do_lpush
 #define redis_do_move_from            redis_do_del
 #define redis_do_move_to              redis_do_restore
@@ -127,8 +131,10 @@ bool redis_add_float(struct redis_call *call, const struct myco_slice *current,
 #define redis_do_pttl                 redis_do_ttl
 #define redis_do_renamenx             redis_do_rename
 #define redis_do_rpop                 redis_do_lpop
+#define redis_do_rpoplpush            redis_do_lmove
 #define redis_do_rpush                redis_do_lpush
 #define redis_do_rpushx               redis_do_lpush
+#define redis_do_scard                redis_do_llen
 #define redis_do_sdiff                redis_do_sinter
 #define redis_do_sdiffstore           redis_do_sinterstore
 #define redis_do_sort_ro              redis_do_sort
@@ -140,8 +146,15 @@ bool redis_add_float(struct redis_call *call, const struct myco_slice *current,
 #define redis_do_sunion               redis_do_sinter
 #define redis_do_sunionstore          redis_do_sinterstore
 #define redis_do_unlink               redis_do_del
+#define redis_do_xautoclaim           redis_do_xack
+#define redis_do_xclaim               redis_do_xack
+#define redis_do_xdel                 redis_do_xlen
+#define redis_do_xrange               redis_do_xlen
 #define redis_do_xreadgroup           redis_do_xread
-#define redis_do_xrevrange            redis_do_xrange
+#define redis_do_xrevrange            redis_do_xlen
+#define redis_do_xsetid               redis_do_xlen
+#define redis_do_xtrim                redis_do_xlen
+#define redis_do_zcard                redis_do_llen
 #define redis_do_zdiff                redis_do_zinter
 #define redis_do_zdiffstore           redis_do_zinter
 #define redis_do_zintercard           redis_do_zinter
@@ -152,6 +165,7 @@ bool redis_add_float(struct redis_call *call, const struct myco_slice *current,
 #define redis_do_zrandmember          redis_do_hrandfield
 #define redis_do_zrangebylex          redis_do_zrange
 #define redis_do_zrangebyscore        redis_do_zrange
+#define redis_do_zrem                 redis_do_sadd
 #define redis_do_zremrangebylex       redis_do_zcount
 #define redis_do_zremrangebyrank      redis_do_zcount
 #define redis_do_zremrangebyscore     redis_do_zcount

@@ -21,12 +21,6 @@ static void put_member(struct myco_buf *edits, struct myco_slice member)
     myco_edit_put(edits, &element);
 }
 
-void redis_do_scard(struct redis_call *call)
-{
-    const struct myco_container *set;
-    if (open_set(call, 1, &set)) myco_resp_integer(call->out, (int64_t)redis_count(set));
-}
-
 void redis_do_sismember(struct redis_call *call)
 {
     const struct myco_container *set;
@@ -51,14 +45,16 @@ void redis_do_smembers(struct redis_call *call)
         call, &(struct redis_range){set, 0, redis_count(set), REDIS_STYLE_KEYS, false});
 }
 
+/* Implements SADD, SREM and ZREM. */
 void redis_do_sadd(struct redis_call *call)
 {
+    enum myco_type type = call->command == REDIS_DO_zrem ? MYCO_TYPE_SORTED : MYCO_TYPE_SET;
     bool adds = call->command == REDIS_DO_sadd;
     const struct myco_container *set;
     struct myco_buf edits = {0};
-    if (!open_set(call, 1, &set)) return;
+    if (!redis_lookup_container(call, call->arguments[1], type, &set)) return;
     uint64_t old_count = redis_count(set);
-    myco_edits_begin(&edits, MYCO_TYPE_SET);
+    myco_edits_begin(&edits, type);
     for (uint32_t i = 2; i < call->argc && redis_charge_argument_search(call, i); i++) {
         if (has_member(set, call->arguments[i]) == adds) continue;
         if (adds)

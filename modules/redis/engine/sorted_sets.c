@@ -151,13 +151,6 @@ void redis_do_zincrby(struct redis_call *call)
 
 /* ── Single members ── */
 
-void redis_do_zcard(struct redis_call *call)
-{
-    const struct myco_container *sorted_set;
-    if (open_sorted_set(call, &sorted_set))
-        myco_resp_integer(call->out, (int64_t)redis_count(sorted_set));
-}
-
 static void reply_member_score(
     const struct redis_call *call, const struct myco_container *sorted, struct myco_slice member)
 {
@@ -206,24 +199,6 @@ void redis_do_zrank(struct redis_call *call)
     if (with_scores) myco_resp_array(call->out, 2);
     myco_resp_integer(call->out, (int64_t)(from_last ? sorted->element_count - rank - 1 : rank));
     if (with_scores) redis_reply_score(call, score);
-}
-
-void redis_do_zrem(struct redis_call *call)
-{
-    const struct myco_container *sorted;
-    struct myco_buf edits = {0};
-    double score;
-    if (!open_sorted_set(call, &sorted)) return;
-    uint64_t old_count = redis_count(sorted);
-    myco_edits_begin(&edits, MYCO_TYPE_SORTED);
-    for (uint32_t i = 2; i < call->argc && redis_charge_argument_search(call, i); i++)
-        if (find_member(sorted, call->arguments[i], &score, NULL))
-            myco_edit_delete(&edits, call->arguments[i]);
-    if (edits.size == 1)
-        myco_buf_free(&edits);
-    else if (!redis_apply_edits(call, call->arguments[1], &edits, &sorted))
-        return;
-    myco_resp_integer(call->out, (int64_t)(old_count - redis_count(sorted)));
 }
 
 /* ── Ranges ── */

@@ -42,11 +42,6 @@ static void ack_entries(struct stream *stream)
         myco_resp_integer(call->out, (int64_t)(old_count - count_pending(stream, name, NULL)));
 }
 
-void redis_do_xack(struct redis_call *call)
-{
-    stream_open_and_run_handler(call, 1, ack_entries);
-}
-
 static void reply_consumer_counts(struct stream *stream, struct myco_slice group)
 {
     struct myco_buf *out = stream->call->out;
@@ -276,11 +271,6 @@ static void run_xclaim(struct stream *stream)
     finish_claim_reply(stream, &state, reply_start);
 }
 
-void redis_do_xclaim(struct redis_call *call)
-{
-    stream_open_and_run_handler(call, 1, run_xclaim);
-}
-
 static bool read_autoclaim_options(
     const struct redis_call *call, struct claim_state *state, int64_t *count)
 {
@@ -345,7 +335,10 @@ static void run_xautoclaim(struct stream *stream)
     myco_buf_free(&deleted_ids);
 }
 
-void redis_do_xautoclaim(struct redis_call *call)
+void redis_do_xack(struct redis_call *call)
 {
-    stream_open_and_run_handler(call, 1, run_xautoclaim);
+    static void (*const handlers[])(struct stream * stream) = {[REDIS_DO_xack] = ack_entries,
+        [REDIS_DO_xautoclaim] = run_xautoclaim,
+        [REDIS_DO_xclaim] = run_xclaim};
+    stream_open_and_run_handler(call, 1, handlers[call->command]);
 }

@@ -191,11 +191,6 @@ static void trim_stream(struct stream *stream)
     if (stream_apply_edits(stream)) myco_resp_integer(call->out, (int64_t)trim_count);
 }
 
-void redis_do_xtrim(struct redis_call *call)
-{
-    stream_open_and_run_handler(call, 1, trim_stream);
-}
-
 static void delete_entries(struct stream *stream)
 {
     struct redis_call *call = stream->call;
@@ -213,11 +208,6 @@ static void delete_entries(struct stream *stream)
     if (stream_apply_edits(stream))
         myco_resp_integer(call->out,
             (int64_t)(old_length - stream_entry_span(stream, STREAM_ID_MIN, STREAM_ID_MAX).end));
-}
-
-void redis_do_xdel(struct redis_call *call)
-{
-    stream_open_and_run_handler(call, 1, delete_entries);
 }
 
 struct setid_options {
@@ -277,19 +267,9 @@ static void run_xsetid(struct stream *stream)
     if (stream_apply_edits(stream)) myco_resp_text(stream->call->out, "OK");
 }
 
-void redis_do_xsetid(struct redis_call *call)
-{
-    stream_open_and_run_handler(call, 1, run_xsetid);
-}
-
 static void reply_length(struct stream *stream)
 {
     myco_resp_integer(stream->call->out, (int64_t)stream->length);
-}
-
-void redis_do_xlen(struct redis_call *call)
-{
-    stream_open_and_run_handler(call, 1, reply_length);
 }
 
 static void run_xrange(struct stream *stream)
@@ -320,11 +300,6 @@ static void run_xrange(struct stream *stream)
     }
 }
 
-void redis_do_xrange(struct redis_call *call)
-{
-    stream_open_and_run_handler(call, 1, run_xrange);
-}
-
 static void reply_last_id(struct stream *stream)
 {
     stream_reply_id(stream->call->out, stream->last_id);
@@ -340,4 +315,15 @@ void redis_do_lastids(struct redis_call *call)
     myco_resp_array(call->out, call->argc - 1);
     for (uint32_t i = 1; i < call->argc && redis_charge(call->run, REDIS_SEARCH_WORK); i++)
         stream_open_and_run_handler(call, i, reply_last_id);
+}
+
+void redis_do_xlen(struct redis_call *call)
+{
+    static void (*const handlers[])(struct stream * stream) = {[REDIS_DO_xlen] = reply_length,
+        [REDIS_DO_xdel] = delete_entries,
+        [REDIS_DO_xrange] = run_xrange,
+        [REDIS_DO_xrevrange] = run_xrange,
+        [REDIS_DO_xsetid] = run_xsetid,
+        [REDIS_DO_xtrim] = trim_stream};
+    stream_open_and_run_handler(call, 1, handlers[call->command]);
 }

@@ -256,12 +256,18 @@ void redis_do_setrange(struct redis_call *call)
     myco_resp_integer(call->out, (int64_t)string.size);
 }
 
-/* Implements INCRBY. A very large string has an empty entry.value, so it is no integer either. */
-static void increment_by(struct redis_call *call, int64_t increment)
+/* Implements INCR, DECR, INCRBY and DECRBY. A very large string has an empty entry.value, so it is no integer either. */
+void redis_do_incr(struct redis_call *call)
 {
     struct redis_string string;
     char text[INTEGER_TEXT_MAX];
-    int64_t number = 0;
+    int64_t number = 0, increment = 1;
+    if (call->argc > 2 && !redis_parse_int(call, 2, &increment)) return;
+    if ((call->command == REDIS_DO_decr || call->command == REDIS_DO_decrby) &&
+        __builtin_sub_overflow(0, increment, &increment)) {
+        myco_resp_error(call->out, "ERR decrement would overflow");
+        return;
+    }
     if (!redis_string_open(call, call->arguments[1], &string)) return;
     if (string.exists && !myco_resp_number(string.entry.value, &number)) {
         myco_resp_error(call->out, REDIS_ERR_NOT_INTEGER);
@@ -274,32 +280,6 @@ static void increment_by(struct redis_call *call, int64_t increment)
     int text_size = snprintf(text, sizeof text, "%lld", (long long)number);
     if (redis_string_replace(call, &string, myco_bytes(text, (size_t)text_size)))
         myco_resp_integer(call->out, number);
-}
-
-void redis_do_incr(struct redis_call *call)
-{
-    increment_by(call, 1);
-}
-
-void redis_do_decr(struct redis_call *call)
-{
-    increment_by(call, -1);
-}
-
-void redis_do_incrby(struct redis_call *call)
-{
-    int64_t increment;
-    if (redis_parse_int(call, 2, &increment)) increment_by(call, increment);
-}
-
-void redis_do_decrby(struct redis_call *call)
-{
-    int64_t decrement;
-    if (!redis_parse_int(call, 2, &decrement)) return;
-    if (decrement == INT64_MIN)
-        myco_resp_error(call->out, "ERR decrement would overflow");
-    else
-        increment_by(call, -decrement);
 }
 
 static bool parse_float(struct myco_slice bytes, long double *number)

@@ -4,6 +4,7 @@
 #include "redis/engine/slots.h"
 #include "redis/formats/rdb.h"
 #include "sandbox/lua_numbers.h"
+#include "sandbox/lua_values.h"
 
 #include <lauxlib.h>
 #include <lua.h>
@@ -44,10 +45,8 @@ static int new_reader(lua_State *L)
     struct lua_rdb_reader *reader = lua_newuserdatauv(L, sizeof *reader, 0);
     *reader = (struct lua_rdb_reader){0};
     if (luaL_newmetatable(L, READER_METATABLE)) {
-        lua_pushcfunction(L, close_reader);
-        lua_setfield(L, -2, "__gc");
-        lua_pushcfunction(L, close_reader);
-        lua_setfield(L, -2, "__close");
+        myco__set_function_field(L, "__gc", close_reader);
+        myco__set_function_field(L, "__close", close_reader);
     }
     lua_setmetatable(L, -2);
     reader->rdb = version < 0 ? rdb_file_reader_new(string_size_max)
@@ -55,34 +54,22 @@ static int new_reader(lua_State *L)
     return 1;
 }
 
-static void set_bytes(lua_State *L, const char *name, struct myco_slice bytes)
-{
-    lua_pushlstring(L, bytes.data, bytes.size);
-    lua_setfield(L, -2, name);
-}
-
-static void set_integer_field(lua_State *L, const char *name, uint64_t number)
-{
-    lua_pushinteger(L, (lua_Integer)number);
-    lua_setfield(L, -2, name);
-}
-
 static void push_event(lua_State *L, const char *kind, const struct rdb_item *item)
 {
     lua_createtable(L, 0, 6);
-    set_bytes(L, "kind", myco_str(kind));
-    if (item->name.data) set_bytes(L, "key", item->name);
-    if (item->value.data) set_bytes(L, "text", item->value);
+    myco__set_slice_field(L, "kind", myco_str(kind));
+    if (item->name.data) myco__set_slice_field(L, "key", item->name);
+    if (item->value.data) myco__set_slice_field(L, "text", item->value);
 }
 
 static void push_key_part_event(lua_State *L, struct lua_rdb_reader *reader, bool is_last)
 {
     if (reader->encoded_items.failed) luaL_error(L, "not enough memory");
     push_event(L, "part", &reader->key);
-    set_integer_field(L, "expires_ms", is_last ? reader->key.number : 0);
-    set_integer_field(L, "type", reader->key.type);
-    set_integer_field(L, "mode", reader->mode);
-    set_bytes(L, "items", myco_buf_as_slice(&reader->encoded_items));
+    myco__set_integer_field(L, "expires_ms", is_last ? reader->key.number : 0);
+    myco__set_integer_field(L, "type", reader->key.type);
+    myco__set_integer_field(L, "mode", reader->mode);
+    myco__set_slice_field(L, "items", myco_buf_as_slice(&reader->encoded_items));
     myco_buf_clear(&reader->encoded_items);
     reader->mode = reader->has_non_expiring_element ? RDB_PART_EXTENDS : RDB_PART_MAY_CREATE;
 }
@@ -111,7 +98,7 @@ static void handle_item(lua_State *L, struct lua_rdb_reader *reader, const struc
     case RDB_ITEM_KEY_END: push_key_part_event(L, reader, true); break;
     case RDB_ITEM_DATABASE:
         push_event(L, "database", item);
-        set_integer_field(L, "number", item->number);
+        myco__set_integer_field(L, "number", item->number);
         break;
     case RDB_ITEM_LIBRARY: push_event(L, "library", item); break;
     case RDB_ITEM_UNSUPPORTED: push_event(L, "unsupported", item); break;

@@ -18,6 +18,7 @@ local task <const> = require "mycorrizal.task"
 local time_options <const> = require "mycorrizal.connector.time_options"
 local typed_json <const> = require "mycorrizal.connector.typed_json"
 local value <const> = require "mycorrizal.util.value"
+local wait_for_wake <const> = require "mycorrizal.util.wait_for_wake"
 local watermark <const> = require "transforms.aggregate.watermark"
 local windows <const> = require "transforms.aggregate.windows"
 
@@ -176,15 +177,9 @@ function destination.flush(self, is_end)
   }
 end
 
-local function wake_reader(self)
-  local resume_reader = self.wake
-  self.wake = nil
-  if resume_reader then resume_reader() end
-end
-
 function destination.stored(self)
   self.last_stored = self.last_closed
-  wake_reader(self)
+  if self.wake then self.wake() end
   return self.spill:remove_unused()
 end
 
@@ -231,10 +226,7 @@ function source.read(self)
       return self.batch, PARTITION_NAME, { offset = self.at }
     end
     if shared_state.is_finished and shared_state.last_stored == shared_state.last_closed then return nil end
-    task.await(function(callback)
-      shared_state.wake = callback
-      return true
-    end)
+    wait_for_wake(shared_state)
   end
 end
 

@@ -91,10 +91,7 @@ static int create_parser(struct rec_text_parser **format, struct rec_keys *keys,
     created->base = (struct rec_text_parser){.parse_fields = parse_fields, .free = free_parser};
     int result = rec_options_read(options, scalar_options, &created->settings, list_names, err);
     if (!result) result = read_columns(created, keys, options, err);
-    if (result)
-        free_parser(&created->base);
-    else
-        *format = &created->base;
+    *format = &created->base;
     return result;
 }
 

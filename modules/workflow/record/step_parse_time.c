@@ -57,10 +57,7 @@ static int create_parser(struct rec_text_parser **format, struct rec_keys *keys,
     if (!result && settings->pattern)
         result = rec_datetime_check_pattern(myco_str(settings->pattern), err);
     if (!result) result = rec_time_options_load(&settings->times, err);
-    if (result)
-        free_parser(&created->base);
-    else
-        *format = &created->base;
+    *format = &created->base;
     return result;
 }
 

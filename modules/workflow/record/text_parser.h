@@ -19,6 +19,7 @@ struct rec_text_parser {
 
 struct rec_text_parser_kind {
     const char *name;
+    /* The caller frees any parser that this function stores, even if it fails. */
     int (*create)(struct rec_text_parser **parser, struct rec_keys *keys,
         struct rec_options options, struct myco_err *err);
 };

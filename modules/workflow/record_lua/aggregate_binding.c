@@ -36,10 +36,8 @@ static struct partial_aggregate_call *push_aggregate_state(lua_State *L, size_t 
         lua_newuserdatauv(L, sizeof *state + refs_max * sizeof *state->refs, 0);
     memset(state, 0, sizeof *state);
     if (luaL_newmetatable(L, SUMMARY_STATE_METATABLE)) {
-        lua_pushcfunction(L, close_aggregate_call);
-        lua_setfield(L, -2, "__close");
-        lua_pushcfunction(L, close_aggregate_call);
-        lua_setfield(L, -2, "__gc");
+        myco__set_function_field(L, "__close", close_aggregate_call);
+        myco__set_function_field(L, "__gc", close_aggregate_call);
     }
     lua_setmetatable(L, -2);
     lua_toclose(L, -1);
@@ -159,11 +157,12 @@ int myco__batch_summarize(lua_State *L)
             push_partial(L, summary, batch, summary->measures[i].function, &group->partials[i]);
             lua_rawseti(L, -2, (lua_Integer)i + 1);
         }
-        record_set_integer(L, "start_ms", group->window_start_ms);
+        myco__set_integer_field(L, "start_ms", group->window_start_ms);
         const uint8_t *key = summary->keys.data + group->key_offset;
-        record_set_bytes(L, "by", key, group->key_size);
+        myco__set_slice_field(L, "by", myco_bytes(key, group->key_size));
         if (group->original_key_size)
-            record_set_bytes(L, "written", key + group->key_size, group->original_key_size);
+            myco__set_slice_field(
+                L, "written", myco_bytes(key + group->key_size, group->original_key_size));
         lua_rawseti(L, -2, ++result_count);
     }
     set_value_kinds_field(L, summary);
@@ -307,8 +306,7 @@ void myco__register_compare_functions(lua_State *L)
     myco__define_record_type(L, CALENDAR_METATABLE, calendar_methods, free_calendar);
     *(struct myco_buf *)lua_newuserdatauv(L, sizeof(struct myco_buf), 0) = (struct myco_buf){0};
     lua_createtable(L, 0, 1);
-    lua_pushcfunction(L, free_scratch);
-    lua_setfield(L, -2, "__gc");
+    myco__set_function_field(L, "__gc", free_scratch);
     lua_setmetatable(L, -2);
     luaL_setfuncs(L, functions, 1);
 }

@@ -327,7 +327,7 @@ static void set_origin_fields(lua_State *L, struct rec_batch *batch, const struc
 {
     if (row->line_size) {
         lua_Integer offset = (lua_Integer)rec_batch_input_offset(batch, row->line_offset);
-        record_set_integer(L, "offset", offset);
+        myco__set_integer_field(L, "offset", offset);
         if (lua_getiuservalue(L, 1, RENUMBER_USERVALUE) == LUA_TFUNCTION) {
             lua_pushinteger(L, offset);
             lua_call(L, 1, 1);
@@ -338,7 +338,8 @@ static void set_origin_fields(lua_State *L, struct rec_batch *batch, const struc
         lua_setfield(L, -2, "number");
     }
     if (row->line_size && !row->original) {
-        record_set_bytes(L, "line", batch->data + row->line_offset, row->line_size);
+        myco__set_slice_field(
+            L, "line", myco_bytes(batch->data + row->line_offset, row->line_size));
         return;
     }
     struct myco_buf *out = &myco__record_engine_of(L, 1)->scratch;
@@ -348,10 +349,10 @@ static void set_origin_fields(lua_State *L, struct rec_batch *batch, const struc
     size_t line_size = out->size;
     rec_write_types(out, batch, &original);
     if (out->failed) luaL_error(L, "out of memory while encoding a failed record");
-    record_set_bytes(L, "line", out->data, line_size);
-    if (row->line_size) record_set_boolean(L, "is_json", true);
+    myco__set_slice_field(L, "line", myco_bytes(out->data, line_size));
+    if (row->line_size) myco__set_boolean(L, "is_json", true);
     if (out->size > line_size)
-        record_set_bytes(L, "types", out->data + line_size, out->size - line_size);
+        myco__set_slice_field(L, "types", myco_bytes(out->data + line_size, out->size - line_size));
 }
 
 /* failures(): returns a list of {line =, reason =, step =, row =, offset =, number =}. */
@@ -363,9 +364,10 @@ static int batch_failures(lua_State *L)
         const struct rec_row_failure *failure = &batch->failures[i];
         lua_createtable(L, 0, 6);
         set_origin_fields(L, batch, &batch->rows[failure->row]);
-        record_set_bytes(L, "reason", batch->data + failure->reason_offset, failure->reason_size);
-        record_set_integer(L, "step", failure->failed_step);
-        record_set_integer(L, "row", (lua_Integer)failure->row + 1);
+        myco__set_slice_field(
+            L, "reason", myco_bytes(batch->data + failure->reason_offset, failure->reason_size));
+        myco__set_integer_field(L, "step", failure->failed_step);
+        myco__set_integer_field(L, "row", failure->row + 1);
         lua_rawseti(L, -2, (lua_Integer)i + 1);
     }
     return 1;
@@ -380,7 +382,7 @@ static int batch_get_row_origin(lua_State *L)
     luaL_argcheck(L, row >= 1 && row <= batch->row_count, 2, "the row number is out of range");
     lua_createtable(L, 0, 8);
     set_origin_fields(L, batch, &batch->rows[row - 1]);
-    record_set_integer(L, "row", row);
+    myco__set_integer_field(L, "row", row);
     return 1;
 }
 

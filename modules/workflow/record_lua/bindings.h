@@ -12,6 +12,7 @@
 #include "record/step.h"
 #include "record_lua/transform/lua_sandbox.h"
 #include "sandbox/lua_numbers.h"
+#include "sandbox/lua_values.h"
 
 #define MYCO_LUA_RECORD_ENGINE   "mycorrizal.record.engine"
 #define MYCO_LUA_BATCH_METATABLE "mycorrizal.record.batch"
@@ -175,40 +176,10 @@ static inline void *record_new_userdata(lua_State *L, size_t size, const char *t
     return userdata;
 }
 
-static inline void record_push_slice(lua_State *L, struct myco_slice slice)
-{
-    lua_pushlstring(L, slice.size ? slice.data : "", slice.size);
-}
-
 static inline bool record_get_boolean(lua_State *L, int table, const char *name)
 {
     lua_getfield(L, table, name);
     bool value = lua_toboolean(L, -1);
     lua_pop(L, 1);
     return value;
-}
-
-/* These functions set a field of the table on top of the stack. A NULL string sets nil. */
-static inline void record_set_integer(lua_State *L, const char *name, lua_Integer value)
-{
-    lua_pushinteger(L, value);
-    lua_setfield(L, -2, name);
-}
-
-static inline void record_set_boolean(lua_State *L, const char *name, bool value)
-{
-    lua_pushboolean(L, value);
-    lua_setfield(L, -2, name);
-}
-
-static inline void record_set_string(lua_State *L, const char *name, const char *value)
-{
-    lua_pushstring(L, value);
-    lua_setfield(L, -2, name);
-}
-
-static inline void record_set_bytes(lua_State *L, const char *name, const void *bytes, size_t size)
-{
-    lua_pushlstring(L, size ? bytes : "", size);
-    lua_setfield(L, -2, name);
 }

@@ -44,7 +44,7 @@ static void apply_old_values(lua_State *L, struct rec_batch *batch, struct rec_r
     for (int top = lua_gettop(L); rec_json_iter_next(&iter); iter.data = batch->data) {
         struct rec_cell value = rec_json_iter_cell(&iter);
         struct rec_cell key = {.key_offset = iter.key_offset, .id = REC_NO_ID};
-        record_push_slice(L, rec_cell_name(batch, &key));
+        myco__push_slice(L, rec_cell_name(batch, &key));
         struct myco_slice name = myco__check_slice(L, -1);
         struct rec_cell *cell = find_cell(batch, row, name);
         if (cell) {

@@ -164,12 +164,12 @@ static void push_differing_key(lua_State *L, const struct entry *entry)
 {
     struct myco_reader key = myco_reader(entry->key, entry->key_size);
     lua_createtable(L, 1, 1);
-    record_set_integer(L, "id", (lua_Integer)entry->id);
+    myco__set_integer_field(L, "id", entry->id);
     for (lua_Integer i = 1; myco_read_left(&key) > 0; i++) {
         lua_createtable(L, 0, 2);
-        record_set_string(L, "type", name_of_type(myco_read_u8(&key)));
+        myco__set_string_field(L, "type", name_of_type(myco_read_u8(&key)));
         struct myco_slice text = myco_read_slice(&key);
-        record_set_bytes(L, "text", text.data, text.size);
+        myco__set_slice_field(L, "text", myco_bytes(text.data, text.size));
         lua_rawseti(L, -2, i);
     }
 }

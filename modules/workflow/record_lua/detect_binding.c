@@ -66,7 +66,8 @@ static void push_options(lua_State *L, struct rec_options options)
         const struct rec_option *option = &options.items[i];
         bool is_list = strcmp(option->name, "columns") == 0;
         if (!option->key.size && !is_list) {
-            record_set_bytes(L, option->name, option->value.data, option->value.size);
+            myco__set_slice_field(
+                L, option->name, myco_bytes(option->value.data, option->value.size));
             continue;
         }
         luaL_getsubtable(L, -1, option->name);
@@ -89,14 +90,14 @@ static int sniffer_result(lua_State *L)
     struct myco_err err = {0};
     if (rec_sniffer_result(check_sniffer(L), &detection, &err) < 0) return myco__push_err(L, &err);
     lua_newtable(L);
-    if (detection.description[0]) record_set_string(L, "says", detection.description);
+    if (detection.description[0]) myco__set_string_field(L, "says", detection.description);
     if (!detection.format) return 1;
-    record_set_string(L, "format", detection.format);
-    record_set_string(L, "encoding", detection.encoding_name);
-    record_set_string(L, "dates", detection.date_order);
-    record_set_string(L, "decimal", detection.decimal);
-    record_set_integer(L, "begin", (lua_Integer)detection.start_offset);
-    record_set_integer(L, "lines", (lua_Integer)detection.lines);
+    myco__set_string_field(L, "format", detection.format);
+    myco__set_string_field(L, "encoding", detection.encoding_name);
+    myco__set_string_field(L, "dates", detection.date_order);
+    myco__set_string_field(L, "decimal", detection.decimal);
+    myco__set_integer_field(L, "begin", detection.start_offset);
+    myco__set_integer_field(L, "lines", detection.lines);
     push_options(L, detection.options);
     lua_setfield(L, -2, "options");
     return 1;

@@ -34,7 +34,7 @@ int myco__batch_column_values(lua_State *L)
         } else if (wants_json_text) {
             myco__push_cell_json(L, batch, &value);
         } else {
-            record_push_slice(L, rec_cell_text(batch, rec_cell_as_text(batch, value)));
+            myco__push_slice(L, rec_cell_text(batch, rec_cell_as_text(batch, value)));
         }
         lua_rawseti(L, -2, (lua_Integer)i + 1);
     }
@@ -121,7 +121,7 @@ int myco__batch_types(lua_State *L)
         if (!batch->rows[i].flags) rec_write_types(out, batch, &batch->rows[i]);
         if (out->failed) return luaL_error(L, "out of memory while encoding records");
         if (!out->size) continue;
-        record_push_slice(L, myco_buf_as_slice(out));
+        myco__push_slice(L, myco_buf_as_slice(out));
         lua_rawseti(L, -2, (lua_Integer)i + 1);
     }
     return 1;
@@ -153,7 +153,7 @@ int myco__batch_column_types(lua_State *L)
     }
     rec_ref_free(&ref);
     for (int type = 0; type < REC_MAP; type++)
-        if (names[type]) record_set_boolean(L, names[type], true);
+        if (names[type]) myco__set_boolean(L, names[type], true);
     lua_pushboolean(L, is_untyped);
     return 1;
 }

@@ -231,7 +231,7 @@ int myco__batch_write(lua_State *L)
     myco_buf_clear(out);
     myco__write_batch(L, 2, 3, batch, out);
     if (out->failed) return luaL_error(L, "out of memory while encoding records");
-    record_push_slice(L, myco_buf_as_slice(out));
+    myco__push_slice(L, myco_buf_as_slice(out));
     return 1;
 }
 

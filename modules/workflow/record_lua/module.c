@@ -137,8 +137,7 @@ void myco__define_record_type(
     lua_newtable(L);
     luaL_setfuncs(L, methods, 0);
     lua_setfield(L, -2, "__index");
-    lua_pushcfunction(L, gc);
-    lua_setfield(L, -2, "__gc");
+    myco__set_function_field(L, "__gc", gc);
     lua_pop(L, 1);
 }
 

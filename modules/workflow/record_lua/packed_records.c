@@ -156,7 +156,7 @@ int myco__batch_pack_records(lua_State *L)
         pack_row(&(struct packer){batch, fields, notes, 0}, &batch->rows[i], message);
         if (message->failed || fields->failed || notes->failed || batch->failed)
             return luaL_error(L, "out of memory while encoding records");
-        record_push_slice(L, myco_buf_as_slice(message));
+        myco__push_slice(L, myco_buf_as_slice(message));
         lua_rawseti(L, -2, (lua_Integer)i + 1);
     }
     myco_buf_free(fields), myco_buf_free(notes);
@@ -299,6 +299,6 @@ int myco__engine_unpack_record(lua_State *L)
     myco_buf_u8(out, '}');
     if (out->failed) return luaL_error(L, "out of memory while decoding a record");
     if (!myco_read_done(&unpacker.input)) return 0;
-    record_push_slice(L, myco_buf_as_slice(out));
+    myco__push_slice(L, myco_buf_as_slice(out));
     return 1;
 }

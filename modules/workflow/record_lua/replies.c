@@ -4,6 +4,7 @@
 #include <math.h>
 #include <stdio.h>
 
+#include "base/slice.h"
 #include "platform/optional_result.h"
 #include "record/field_ref.h"
 #include "record/float.h"
@@ -25,11 +26,6 @@ struct comparison {
 static bool is_number(struct rec_cell value)
 {
     return value.type == REC_INTEGER || value.type == REC_DECIMAL;
-}
-
-static bool slices_equal(struct myco_slice a, struct myco_slice b)
-{
-    return a.size == b.size && (!a.size || memcmp(a.data, b.data, a.size) == 0);
 }
 
 static bool has_exponent(struct myco_slice number)
@@ -54,7 +50,8 @@ static bool is_same_number(
 {
     struct myco_slice a = rec_cell_text(compare->batch, sent);
     struct myco_slice b = rec_cell_text(compare->batch, reply);
-    if (slices_equal(a, b)) return !compare->is_typed || !(reply.flags & ~sent.flags & REC_EXACT);
+    if (myco__bytes_equal(a, b))
+        return !compare->is_typed || !(reply.flags & ~sent.flags & REC_EXACT);
     if (compare->is_typed) return rec_text_equals(a, "-0") && rec_text_equals(b, "0");
     /* A library drops zeros or moves the point. A program that adds zeros means it. */
     if (rec_number_compare(a, b) == 0) return b.size < a.size || has_exponent(a) || has_exponent(b);
@@ -76,10 +73,10 @@ static bool is_same_scalar(
         myco_buf_clear(compare->out);
         rec_write_base64(compare->out, rec_cell_text(batch, sent));
         batch->failed |= compare->out->failed;
-        return !compare->is_typed &&
-               slices_equal(myco_buf_unchecked_slice(compare->out), rec_cell_text(batch, reply));
+        return !compare->is_typed && myco__bytes_equal(myco_buf_unchecked_slice(compare->out),
+                                         rec_cell_text(batch, reply));
     }
-    return slices_equal(rec_cell_text(batch, sent), rec_cell_text(batch, reply));
+    return myco__bytes_equal(rec_cell_text(batch, sent), rec_cell_text(batch, reply));
 }
 
 static struct rec_cell member_name(struct rec_batch *batch, const struct rec_json_iter *iter)
@@ -158,7 +155,7 @@ static void restore_value(struct comparison *compare, struct rec_cell sent, stru
         if (is_same_scalar(compare, sent, *reply)) rec_cell_assign(reply, sent);
         return;
     }
-    if (slices_equal(rec_cell_text(batch, sent), rec_cell_text(batch, *reply))) return;
+    if (myco__bytes_equal(rec_cell_text(batch, sent), rec_cell_text(batch, *reply))) return;
     if (batch->data[sent.offset] == 'n' || batch->data[reply->offset] == 'n') return;
     myco_buf_clear(compare->out);
     merge_value(compare, sent, *reply);
@@ -218,7 +215,7 @@ int myco__batch_replace_with_replies(lua_State *L)
     struct comparison compare = {batch, &myco__record_engine_of(L, 1)->scratch,
         record_get_boolean(L, 4, "is_typed"),
         record_get_boolean(L, 4, "has_exact_integers") || has_integer_beyond_double(replies)};
-    record_set_boolean(L, "has_exact_integers", compare.has_exact_integers);
+    myco__set_boolean(L, "has_exact_integers", compare.has_exact_integers);
     uint32_t input_rows = batch->row_count;
     uint32_t *new_indexes = lua_newuserdatauv(L, input_rows * sizeof *new_indexes, 0);
     for (uint32_t i = 0; i < input_rows && !batch->failed; i++, lua_pop(L, 1)) {

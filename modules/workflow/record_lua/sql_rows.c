@@ -10,7 +10,7 @@
 static bool is_of_tables(lua_State *L, struct rec_batch *batch, struct rec_row *row, int tables)
 {
     int index = rec_find_by_name(batch, row, myco_str("_table"));
-    record_push_slice(
+    myco__push_slice(
         L, index < 0 ? myco_str("")
                      : rec_plain_text(batch, &batch->cells[row->first_cell + (uint32_t)index]));
     bool is_listed = lua_rawget(L, tables) != LUA_TNIL;

@@ -170,9 +170,9 @@ static int steps_counts(lua_State *L)
     for (size_t i = 0; i < steps->step_count; i++) {
         const struct step_stats *stats = &steps->steps[i].stats;
         lua_createtable(L, 0, 4);
-        record_set_integer(L, "received", (lua_Integer)stats->received);
-        record_set_integer(L, "sent", (lua_Integer)stats->sent);
-        record_set_integer(L, "failed", (lua_Integer)stats->failed);
+        myco__set_integer_field(L, "received", stats->received);
+        myco__set_integer_field(L, "sent", stats->sent);
+        myco__set_integer_field(L, "failed", stats->failed);
         lua_pushnumber(L, (lua_Number)stats->elapsed_ns / 1e6);
         lua_setfield(L, -2, "took_ms");
         lua_rawseti(L, -2, (lua_Integer)i + 1);

@@ -149,7 +149,7 @@ void myco__push_cell(lua_State *L, struct rec_batch *batch, const struct rec_cel
         break;
     case REC_MAP:
     case REC_LIST: myco__push_json(L, batch, cell, NULL, 0); break;
-    default: record_push_slice(L, rec_plain_text(batch, cell));
+    default: myco__push_slice(L, rec_plain_text(batch, cell));
     }
 }
 
@@ -327,7 +327,7 @@ void myco__push_row(lua_State *L, struct rec_batch *batch, const struct rec_row 
     for (uint32_t i = 0; i < row->cell_count; i++) {
         const struct rec_cell *cell = &batch->cells[row->first_cell + i];
         if (cell->type == REC_ABSENT) continue;
-        record_push_slice(L, rec_cell_name(batch, cell));
+        myco__push_slice(L, rec_cell_name(batch, cell));
         myco__push_cell(L, batch, cell);
         lua_rawset(L, -3);
     }

@@ -182,7 +182,7 @@ static int next_file(lua_State *L)
     const struct rec_cell *name = find_text(L, batch, &batch->rows[index], 3, true);
     lua_pushinteger(L, index + 1);
     if (name)
-        record_push_slice(L, rec_plain_text(batch, name));
+        myco__push_slice(L, rec_plain_text(batch, name));
     else
         lua_pushnil(L);
     lua_pushboolean(L, has_content);

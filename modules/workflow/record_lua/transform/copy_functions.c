@@ -306,7 +306,7 @@ static void unpack_value(lua_State *L, struct function_unpacker *unpacker)
         lua_pushnumber(L, number);
         break;
     }
-    case 's': record_push_slice(L, myco_read_slice(reader)); break;
+    case 's': myco__push_slice(L, myco_read_slice(reader)); break;
     case '#': push_copied_object(L, myco_read_u64(reader)); break;
     case 'T': unpack_table(L, unpacker); break;
     case 'F': unpack_function(L, unpacker); break;

@@ -276,8 +276,7 @@ void myco__push_record_view(lua_State *L, struct record_engine *engine, int tabl
     myco__push_record_methods(L, &engine->keys);
     make_method_closures(L, index);
     luaL_setfuncs(L, methods, 3);
-    lua_pushboolean(L, 0);
-    lua_setfield(L, -2, "__metatable");
+    myco__set_boolean(L, "__metatable", 0);
     lua_setmetatable(L, -2);
 }
 

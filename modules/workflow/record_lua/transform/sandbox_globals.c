@@ -85,8 +85,7 @@ void myco__transform_push_globals(lua_State *L)
     open_library(L, "_G", luaopen_base);
     copy_fields(L, base_functions);
     add_blocked_function_stubs(L, blocked_globals, "");
-    lua_pushcfunction(L, set_metatable);
-    lua_setfield(L, -2, "setmetatable");
+    myco__set_function_field(L, "setmetatable", set_metatable);
     lua_newtable(L);
     open_library(L, "os", luaopen_os);
     copy_fields(L, os_functions);

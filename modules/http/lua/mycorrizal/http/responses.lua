@@ -2,10 +2,29 @@
 -- request in it.
 
 local departure <const> = require "mycorrizal.http.departure"
-local format_headers <const> = require "mycorrizal.http.format_headers"
 local session_resources <const> = require "mycorrizal.util.session_resources"
 local util_handler <const> = require "mycorrizal.util.handler"
 local websocket <const> = require "mycorrizal.http.websocket"
+
+-- Only the server may specify where a body ends.
+local FRAMING_HEADERS <const> = { ["content-length"] = true, ["transfer-encoding"] = true }
+
+--- Formats the headers that a handler returns as lines of a response.
+---@param headers table<string, string|string[]>?
+---@return string
+local function format_headers(headers)
+  local lines = {}
+  for name, values in pairs(headers or {}) do
+    for _, value in ipairs(type(values) == "table" and values or { values }) do
+      if not name:find("^[%w_-]+$") or tostring(value):find("[%z\1-\8\10-\31\127]") then
+        error(("the header '%s' has an invalid name, or control characters in its value"):format(name), 0)
+      end
+      if not FRAMING_HEADERS[name:lower()] then lines[#lines + 1] = ("%s: %s\r\n"):format(name, value) end
+    end
+  end
+  table.sort(lines)
+  return table.concat(lines)
+end
 
 local function wake_senders(self, key, is_connected)
   local callbacks <const> = self.blocked_senders[key]

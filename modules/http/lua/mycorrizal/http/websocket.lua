@@ -2,6 +2,7 @@
 
 local task <const> = require "mycorrizal.task"
 local util_handler <const> = require "mycorrizal.util.handler"
+local wait_for_wake <const> = require "mycorrizal.util.wait_for_wake"
 
 --- The callbacks of a WebSocket connection. While `take` waits, the connection's later messages wait too. If it
 --- raises an error, the error is logged, and the connection is closed. `over` must not wait.
@@ -17,7 +18,7 @@ local util_handler <const> = require "mycorrizal.util.handler"
 ---@field private queue { bytes: string, is_text: boolean }[]? unread messages; a long queue applies backpressure
 ---@field private first integer
 ---@field private last integer
----@field private callback fun(has_message: boolean)? resumes the task that waits in receive()
+---@field private wake fun()? resumes the task that waits in receive()
 ---@field closed boolean? True after the connection has closed.
 ---@field private listener myco.http.listener? if set, it receives the messages instead of receive()
 ---@field private is_delivering boolean? a task is passing the queued messages to the listener
@@ -59,7 +60,7 @@ function Socket:put(bytes, is_text)
   self.queue, self.last = self.queue or {}, self.last + 1
   self.queue[self.last] = { bytes = bytes, is_text = is_text }
   if self.listener then return notify_listener(self) end
-  if self.callback then self.callback(true) end
+  if self.wake then self.wake() end
 end
 
 --- Ends the socket after the client has left. A listener first receives the queued messages.
@@ -80,7 +81,7 @@ function Socket:finish()
     self.server:remove_websocket(self.key)
   end
   self.closed = true
-  if self.callback then self.callback(false) end
+  if self.wake then self.wake() end
 end
 
 --- Sets the listener that receives messages until the socket closes. The server calls this method.
@@ -98,11 +99,7 @@ end
 function Socket:receive()
   while self.first > self.last do
     if self.closed then return nil, "the peer closed the WebSocket connection", "ECLOSED" end
-    task.await(function(callback)
-      self.callback = callback
-      return true
-    end)
-    self.callback = nil
+    wait_for_wake(self)
   end
   local message = self.queue[self.first]
   self.queue[self.first], self.first = nil, self.first + 1

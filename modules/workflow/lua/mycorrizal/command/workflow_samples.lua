@@ -3,9 +3,8 @@
 local daemon_registry <const> = require "mycorrizal.fleet.daemon_registry"
 local definition_load <const> = require "mycorrizal.workflow.definition.load"
 local dry_run_limits <const> = require "mycorrizal.workflow.dry_run.limits"
-local loop <const> = require "mycorrizal.io.loop"
 local run_on_node <const> = require "mycorrizal.command.run_on_node"
-local task <const> = require "mycorrizal.task"
+local wait_for_wake <const> = require "mycorrizal.util.wait_for_wake"
 local workflow_dry_run <const> = require "mycorrizal.command.workflow_dry_run"
 local workflow_location <const> = require "mycorrizal.command.workflow_location"
 local format_record_trace <const> = require("mycorrizal.workflow.cli.try").format_trace
@@ -49,24 +48,20 @@ local function tap_workflow(context, args, flags)
     step, message, code = find_step(status, flags.step)
     if not step then return nil, message, code end
   end
-  local records_left, wake = flags.records or math.huge, nil
+  local records_left, waiter <const> = flags.records or math.huge, {}
   local subscription <close>, err, err_code = node.workflows:sample_records(name, function(trace)
     trace = step and trace_of_step(trace, step) or not step and trace or nil
     if not trace or records_left == 0 then return end
     records_left = records_left - 1
     context.emit(trace)
-    if records_left == 0 and wake then wake() end
+    if records_left == 0 and waiter.wake then waiter.wake() end
   end)
   if not subscription then return nil, err, err_code end
   while records_left > 0 do
     local counters = read_step_counters(node, name)
     if not counters then return { missing = name .. " is no longer running on this node" } end
     if flags.numbers then context.emit(counters) end
-    task.await(function(callback)
-      wake = callback
-      loop.after(COUNTERS_INTERVAL_MS, callback)
-      return true
-    end)
+    wait_for_wake(waiter, COUNTERS_INTERVAL_MS)
   end
   return { items = true }
 end

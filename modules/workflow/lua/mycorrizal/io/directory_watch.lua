@@ -2,8 +2,8 @@
 
 local loop <const> = require "mycorrizal.io.loop"
 local paths <const> = require "mycorrizal.io.path"
-local task <const> = require "mycorrizal.task"
 local uv <const> = require "luv"
+local wait_for_wake <const> = require "mycorrizal.util.wait_for_wake"
 
 local M <const> = {}
 
@@ -13,7 +13,7 @@ local NO_CHANGES <const> = {}
 ---@class myco.io.watch
 ---@field private handles table<string, uv.uv_fs_event_t> By directory.
 ---@field private timer uv.uv_timer_t
----@field private waiting fun(event: true)? Resumes the task that is in wait_for_change().
+---@field private wake fun()? Resumes the task that is in wait_for_change().
 ---@field private changed table<string, true> The paths that changed since the last take_changes().
 ---@field private listing_changed boolean Whether files may have been created, deleted or renamed.
 ---@field private ticked boolean Whether the poll timer has fired since the last take_changes().
@@ -23,9 +23,7 @@ Watch.__index = Watch
 
 local function wake_waiter(self)
   self.woken = true
-  local resume_waiter = self.waiting
-  self.waiting = nil
-  if resume_waiter then resume_waiter(true) end
+  if self.wake then self.wake() end
 end
 
 --- Creates a watch that has no directories yet.
@@ -77,10 +75,7 @@ function Watch:wait_for_change(limit_ms)
   if self.woken then return end
   local cancel_timer = limit_ms and loop.after(limit_ms, function() wake_waiter(self) end) or function() end
   local _ <close> = setmetatable({}, { __close = cancel_timer })
-  task.await(function(callback)
-    self.waiting = callback
-    return true
-  end)
+  wait_for_wake(self)
 end
 
 --- Returns and clears the changes since the last call.

@@ -7,6 +7,7 @@ local socket <const> = require "mycorrizal.io.socket"
 local task <const> = require "mycorrizal.task"
 local udp_port <const> = require "mycorrizal.io.udp_port"
 local uv <const> = require "luv"
+local wait_for_wake <const> = require "mycorrizal.util.wait_for_wake"
 
 local M <const> = {}
 
@@ -25,16 +26,10 @@ local DRAIN_TIMEOUT_MS <const> = 1000
 ---@field private proc_path string? On Linux, the file under /proc/net that lists this socket.
 ---@field private inode string
 ---@field private dropped integer The drop counter that was last read from that file.
----@field private waiting fun(event: true)?
+---@field private wake fun()?
 ---@field private paused boolean?
 local Receiver <const> = {}
 Receiver.__index = Receiver
-
-local function wake_waiter(self)
-  local resume_waiter = self.waiting
-  self.waiting = nil
-  if resume_waiter then resume_waiter(true) end
-end
 
 local function on_datagram(self, data, sender)
   if not data or not sender then return end -- An error on an unconnected socket is transient, and takes no datagram.
@@ -45,7 +40,7 @@ local function on_datagram(self, data, sender)
     self.paused = true
     self.handle:recv_stop()
   end
-  wake_waiter(self)
+  if self.wake then self.wake() end
 end
 
 local function start_receiving(self)
@@ -86,12 +81,7 @@ end
 ---@return string[]|string senders Or an error message.
 ---@return string? code
 function Receiver:take()
-  if #self.datagrams == 0 and not self.handle:is_closing() then
-    task.await(function(callback)
-      self.waiting = callback
-      return true
-    end)
-  end
+  if #self.datagrams == 0 and not self.handle:is_closing() then wait_for_wake(self) end
   local datagrams, senders = self.datagrams, self.senders
   if #datagrams == 0 then return nil, "closed", "ECLOSED" end
   self.datagrams, self.senders, self.size = {}, {}, 0
@@ -141,7 +131,7 @@ end
 function Receiver:close()
   if self.handle:is_closing() then return end
   udp_port.close(self.handle)
-  wake_waiter(self)
+  if self.wake then self.wake() end
 end
 Receiver.__close = Receiver.close
 

@@ -10,6 +10,7 @@ local buffer_writer <const> = require "mycorrizal.workflow.engine.buffer_writer"
 local core <const> = require "mycorrizal.core"
 local loop <const> = require "mycorrizal.io.loop"
 local task <const> = require "mycorrizal.task"
+local wait_for_wake <const> = require "mycorrizal.util.wait_for_wake"
 
 local M <const> = {}
 
@@ -161,19 +162,14 @@ DryRunStream.__index = DryRunStream
 
 function DryRunStream:publish_many(messages)
   self.lines = self.lines or messages[1][2]
-  if self.callback then self.callback() end
+  if self.wake then self.wake() end
   return nil, "this is a trial run: the records are displayed but not stored, so the sender should send them again "
     .. "later", "EFULL"
 end
 
 function DryRunStream:read()
   if self.is_shown then return { next = 2 } end
-  if not self.lines then
-    task.await(function(callback)
-      self.callback = callback
-      return true
-    end)
-  end
+  if not self.lines then wait_for_wake(self) end
   self.is_shown = true
   return { { data = self.lines, offset = 1 }, next = 2 }
 end

@@ -5,6 +5,7 @@
 
 #include "base/backoff.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "s3-libs3/private.h"
 
 #define BASE_BACKOFF_MS   100
@@ -36,6 +37,8 @@ struct libs3_task {
     enum s3_operation operation;
     char mark[17]; /* a random ID in the metadata of a put */
     bool is_confirmed;
+    bool has_etag, is_web_page; /* These describe the last response. */
+    bool has_doubtful_bytes;    /* A get has received bytes that a listing must confirm. */
     unsigned attempt_number;
     struct myco_timer attempt_timer;
     int reject_status;
@@ -128,14 +131,18 @@ static void retry_with_backoff(struct libs3_task *task)
 static bool start_next_request(struct libs3_task *task, S3Status status)
 {
     bool is_absent = status_of(status) == MYCO_ENOTFOUND;
+    if (task->operation == GET && status == S3StatusOK)
+        task->has_doubtful_bytes = !task->has_etag || task->is_web_page ||
+                                   (task->size > 0 && task->bytes.size > task->size);
     if (task->operation == HEAD_THEN_PUT && is_absent)
         task->operation = PUT;
     else if (task->operation == PUT && status == S3StatusOK && !task->is_confirmed)
         task->operation = HEAD_AFTER_PUT; /* libs3 2.0 ignores the status after "100 Continue". */
     else if (task->operation == HEAD_AFTER_PUT && status == S3StatusOK && !task->is_confirmed)
         task->operation = GET_AFTER_PUT; /* It also ignores metadata spelled "X-Amz-Meta-". */
-    else if (task->operation == GET && status == S3StatusHttpErrorNotFound)
-        task->operation = LIST; /* A 404 without an error code may come from a proxy. */
+    else if ((task->operation == GET || task->operation == DEL) &&
+             (status == S3StatusHttpErrorNotFound || task->has_doubtful_bytes))
+        task->operation = LIST; /* The response may come from a proxy. */
     else if (task->operation != LIST || status != S3StatusOK || !task->is_truncated)
         return false;
     task->attempt_number = 0;
@@ -143,18 +150,30 @@ static bool start_next_request(struct libs3_task *task, S3Status status)
     return true;
 }
 
-static bool is_key_listed(const struct libs3_task *task)
+/* Returns the result of a get or a delete whose response had to be compared with a listing. */
+static int result_by_listing(struct libs3_task *task)
 {
-    size_t prefix_size = task->store->prefix[0] ? strlen(task->store->prefix) + 1 : 0;
-    for (size_t i = 0; i < task->list_count; i++)
-        if (strcmp(task->list[i].key, task->key + prefix_size) == 0) return true;
-    return false;
+    size_t prefix_size = task->store->prefix[0] ? strlen(task->store->prefix) + 1 : 0, i = 0;
+    while (i < task->list_count && strcmp(task->list[i].key, task->key + prefix_size) != 0) i++;
+    if (i == task->list_count && !task->has_doubtful_bytes)
+        return task->get_cb != NULL ? MYCO_ENOTFOUND : 0;
+    if (i == task->list_count || !task->has_doubtful_bytes) return MYCO_EUNAVAILABLE;
+    uint64_t total = task->list[i].size, rest = saturating_sub(total, task->offset);
+    uint64_t expected = task->size > 0 ? min_u64(task->size, rest) : rest;
+    if (task->bytes.size != total) return task->bytes.size == expected ? 0 : MYCO_EUNAVAILABLE;
+    if (rest < total)
+        myco_buf_drop_front(&task->bytes, (size_t)(total - rest)); /* The range was ignored. */
+    task->bytes.size = (size_t)expected;
+    return 0;
 }
 
 static void on_complete(S3Status status, const S3ErrorDetails *details, void *data)
 {
     struct libs3_task *task = data;
     if (task->store->is_closing) return; /* libs3_close() finishes the task. */
+    bool has_no_result = task->operation == DEL || (task->operation == LIST && !task->list_count);
+    if (status == S3StatusOK && task->is_web_page && has_no_result)
+        status = S3StatusHttpErrorUnknown;
     if (start_next_request(task, status)) return;
     if (is_transient(status) && !task->too_big &&
         task->attempt_number < task->store->max_attempts) {
@@ -171,8 +190,8 @@ static void on_complete(S3Status status, const S3ErrorDetails *details, void *da
             "cannot read back an upload from S3: check the endpoint and the permission to read");
         return;
     }
-    if (task->operation == LIST && task->get_cb != NULL)
-        result = result == 0 && !is_key_listed(task) ? MYCO_ENOTFOUND : MYCO_EUNAVAILABLE;
+    if (task->operation == LIST && task->list_cb == NULL)
+        result = result == 0 ? result_by_listing(task) : MYCO_EUNAVAILABLE;
     if (task->operation == DEL && result == MYCO_ENOTFOUND) result = 0;
     if (task->operation == GET && status == S3StatusErrorInvalidRange)
         result = 0; /* A range past the end of the object reads as empty. */
@@ -186,7 +205,10 @@ static void on_complete(S3Status status, const S3ErrorDetails *details, void *da
 static S3Status on_properties(const S3ResponseProperties *properties, void *data)
 {
     struct libs3_task *task = data;
-    task->is_confirmed = task->operation == PUT && properties->eTag != NULL;
+    task->has_etag = properties->eTag != NULL;
+    task->is_web_page =
+        properties->contentType != NULL && strstr(properties->contentType, "html") != NULL;
+    task->is_confirmed = task->operation == PUT && task->has_etag && !task->is_web_page;
     for (int i = 0; task->operation == HEAD_AFTER_PUT && i < properties->metaDataCount; i++)
         task->is_confirmed |= strcmp(properties->metaData[i].value, task->mark) == 0;
     return S3StatusOK;
@@ -276,6 +298,7 @@ static void send_attempt(void *data)
     }
     task->attempt_number++;
     task->sent_size = 0;
+    task->has_etag = task->is_web_page = false;
     if (task->operation == GET) myco_buf_clear(&task->bytes);
     switch (task->operation) {
     case HEAD_THEN_PUT:

@@ -51,8 +51,9 @@ struct s3_call *myco__s3_send(
 /* Returns the SHA-256 of the request's body in hex. It is valid until the call ends. */
 const char *myco__s3_body_hash(const struct s3_call *call);
 void myco__s3_cancel(struct s3_call *call); /* The callback is not called. */
-/* Returns whether the body is HTML, or is empty and has no header of S3, as from a proxy. */
-bool myco__s3_is_proxy_page(const struct myco_http_response *response);
+/* These tell the responses of a proxy from those of the store. */
+bool myco__s3_is_web_page(const struct myco_http_response *response);
+bool myco__s3_has_store_header(const struct myco_http_response *response);
 #define S3_FOREIGN_RESPONSE "the response is not from the object store: check the endpoint"
 /* Appends the key with the store's prefix, and a terminating zero. */
 void myco__s3_full_key(const struct s3_store *store, const char *key, struct myco_buf *out);

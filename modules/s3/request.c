@@ -188,7 +188,8 @@ static int status_of(const struct myco_http_response *response, const struct myc
     if (strcmp(error->code, "NoSuchBucket") == 0) return MYCO_EINVAL;
     if (is_quota_error(response, error)) return MYCO_ENOSPC;
     switch (response->status) {
-    case 404: return error->code[0] ? MYCO_ENOTFOUND : MYCO_EUNAVAILABLE; /* maybe from a proxy */
+    case 404: /* With any other code, the response may be from a proxy. */
+        return strcmp(error->code, "NoSuchKey") == 0 ? MYCO_ENOTFOUND : MYCO_EUNAVAILABLE;
     case 412: return MYCO_EEXISTS;
     case 401:
     case 403: return MYCO_EDENIED;
@@ -294,21 +295,31 @@ static void on_error_response(struct s3_call *call, const struct myco_http_respo
 }
 
 /* Some stores omit the ETag, and Filen misspells it. */
-static bool has_store_header(const struct myco_http_response *response)
+bool myco__s3_has_store_header(const struct myco_http_response *response)
 {
     return response->header(response, "ETag") || response->header(response, "E-Tag") ||
            response->header(response, "x-amz-request-id");
 }
 
-bool myco__s3_is_proxy_page(const struct myco_http_response *response)
+bool myco__s3_is_web_page(const struct myco_http_response *response)
 {
     char start[64] = "";
     struct myco_slice body = myco_buf_unchecked_slice(response->body);
     size_t size = body.size < sizeof(start) ? body.size : sizeof(start) - 1;
-    if (size == 0) return !has_store_header(response);
+    if (size == 0) return false;
     memcpy(start, body.data, size);
     const char *tag = start + strspn(start, " \t\r\n");
     return myco_strncasecmp(tag, "<html", 5) == 0 || myco_strncasecmp(tag, "<!doctype", 9) == 0;
+}
+
+/* S3 confirms a PUT with a strong ETag and no body. A proxy may serve its own page instead. */
+static bool confirms_write(const struct s3_call *call, const struct myco_http_response *response)
+{
+    if (strcmp(call->method, "PUT") != 0)
+        return strcmp(call->method, "DELETE") != 0 || !myco__s3_is_web_page(response);
+    const char *etag = response->header(response, "ETag");
+    bool is_message = response->body->size > 0 && etag != NULL && strncmp(etag, "W/", 2) == 0;
+    return myco__s3_has_store_header(response) && !is_message && !myco__s3_is_web_page(response);
 }
 
 static void on_response(const struct myco_http_response *response, void *data)
@@ -325,13 +336,10 @@ static void on_response(const struct myco_http_response *response, void *data)
         return;
     }
     bool is_success = response->status >= 200 && response->status < 300;
-    /* Completing a multipart upload can fail after its status 200 was sent. */
-    if (!is_success || strcmp(call->method, "POST") == 0)
+    /* A write can fail after its status 200 was sent, as when it completes a multipart upload. */
+    if (!is_success || strcmp(call->method, "GET") != 0)
         myco_s3_read_error(myco_buf_as_slice(response->body), &error);
-    /* S3 confirms a PUT with an ETag and no body. A proxy may serve its own page instead. */
-    bool is_unconfirmed = is_success && strcmp(call->method, "PUT") == 0 &&
-                          (!has_store_header(response) || myco__s3_is_proxy_page(response));
-    if (is_unconfirmed)
+    if (is_success && error.code[0] == '\0' && !confirms_write(call, response))
         fail_call(call, MYCO_EUNAVAILABLE, S3_FOREIGN_RESPONSE, response);
     else if (is_success && error.code[0] == '\0')
         finish_call(call, 0, "", response);

@@ -111,7 +111,7 @@ static void on_done(
     finish_task(task, status, message, NULL);
 }
 
-/* A proxy or the store may have sent a 404 without an error code, so a listing must decide. */
+/* A proxy or the store may have sent a 404 without the code NoSuchKey, so a listing must decide. */
 static bool is_bare_404(int status, const struct myco_http_response *http)
 {
     return status == MYCO_EUNAVAILABLE && http != NULL && http->status == 404;
@@ -263,19 +263,32 @@ static void keep_range(const struct s3_task *task, struct myco_buf *bytes)
     if (task->size > 0 && task->size < bytes->size) bytes->size = (size_t)task->size;
 }
 
+/* Returns false for a proxy's own response, and for another range than the one requested. */
+static bool is_requested_content(const struct s3_task *task, const struct myco_http_response *http)
+{
+    if (http->status != 206)
+        return http->header(http, "x-amz-meta-myco-sha256") != NULL ||
+               (myco__s3_has_store_header(http) && !myco__s3_is_web_page(http));
+    const char *range = http->header(http, "Content-Range");
+    unsigned long long first, last, total = 0;
+    if (range == NULL || sscanf(range, "bytes %llu-%llu/%llu", &first, &last, &total) < 2)
+        return !task->is_whole_object;
+    return first == task->offset && last + 1 - first == http->body->size &&
+           (http->body->size == task->size || total == 0 || last + 1 == total);
+}
+
 static void on_downloaded(
     int status, const char *message, const struct myco_http_response *http, void *data)
 {
     struct s3_task *task = data;
     task->call = NULL;
-    if (status != 0 && http != NULL && http->status == 416) { /* The range starts past the end. */
-        finish_task(task, 0, "", NULL);
+    if (status != 0 && http != NULL && http->status == 416 && !task->is_whole_object) {
+        finish_task(task, 0, "", NULL); /* The range starts past the end. */
     } else if (is_bare_404(status, http)) {
         list_page(task);
     } else if (status != 0) {
         finish_task(task, status, message, NULL);
-    } else if (http->status == 200 && myco__s3_is_proxy_page(http) &&
-               http->header(http, "x-amz-meta-myco-sha256") == NULL) {
+    } else if (!is_requested_content(task, http)) {
         finish_task(task, MYCO_EUNAVAILABLE, S3_FOREIGN_RESPONSE, NULL);
     } else if (task->is_whole_object && !has_valid_checksum(http)) {
         MYCO_WARN(task->store->base.env->log, "store",

@@ -98,13 +98,17 @@ describe("an object in an S3-compatible store", function()
     assert.equal(LARGE, (read { text = lines(LARGE), quirk = "transcoded", gzip = true }))
   end)
 
-  it("is requested again if a proxy responds with status 200 and an empty body or a web page", function()
-    for _, page in ipairs { "", "<!DOCTYPE html>", "\n<html>maintenance</html>" } do
+  it("is requested again if a proxy responds with status 200 and an empty body, a web page or a message", function()
+    for _, page in ipairs { "", "<!DOCTYPE html>", "\n<html>maintenance</html>", '{"message":"down"}' } do
       assert.same({ 1, "", "" }, { read({ text = lines(1), quirk = "proxy", page = page }, function(_, code)
         assert.equal("EUNAVAILABLE", code)
         mock.set { objects = { ["a.jsonl"] = { text = lines(1) }, ["b.jsonl"] = { text = '{"id":0}\n' } } }
       end) })
     end
+  end)
+
+  it("is read completely even if a cache responds with another range", function()
+    assert.same({ LARGE, "", "" }, { read { text = lines(LARGE), quirk = "first-range" } })
   end)
 
   -- Reads the objects with these one-letter names. Returns each batch's position, number of records and failures.

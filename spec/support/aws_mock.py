@@ -122,6 +122,8 @@ class Handler(BaseHTTPRequestHandler):
         if "Range" not in self.headers or "unranged" in quirk or is_decoded and quirk == "transcoded":
             return self.reply(200, data, [("ETag", tag)])
         last = min(last, len(data) - 1)
+        if quirk == "first-range":  # A cache whose key lacks the range serves the first one again.
+            first, last = 0, last - first
         self.reply(206, data[first:last + 1], [("ETag", tag), ("Content-Range", f"bytes {first}-{last}/{len(data)}")])
 
     def bucket(self, url):

@@ -117,6 +117,7 @@ end
 ---@field range string? the header Content-Range
 ---@field body string
 ---@field etag string
+---@field has_store_header boolean it has an ETag or a request ID, unlike the page of a proxy
 ---@field checksum string the checksum of the data that was sent
 ---@field mark string? the random ID in the object's metadata that identifies the upload which created it
 

@@ -190,6 +190,7 @@ static int take_response(lua_State *L)
     set_string_field(L, "message", job->message);
     set_string_field(L, "code", job->error_code);
     myco__set_integer_field(L, "status", (uint64_t)job->http_status);
+    myco__set_boolean(L, "has_store_header", job->has_store_header);
     set_string_field(L, "range", job->content_range);
     set_string_field(L, "etag", job->etag);
     set_string_field(L, "checksum", job->checksum);

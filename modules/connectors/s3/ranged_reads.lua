@@ -56,6 +56,7 @@ local function request_chunk(self, object, offset)
         chunk.served_size = is_range and tonumber((response.range or ""):match "/(%d+)$")
         chunk.is_altered = #response.body ~= size or (chunk.served_size or object.size) ~= object.size
           or not is_range and size ~= object.size
+          or is_range and (tonumber((response.range or ""):match "(%d+)%-") or offset) ~= offset
         chunk.bytes, chunk.etag = not chunk.is_altered and response.body, response.etag
       end
       chunk.is_done = true
@@ -129,7 +130,8 @@ local function download_whole(self, object)
       .. "its Content-Encoding"):format(object.key, M.UNRANGED_BYTES_MAX), "ECORRUPT"
   end
   local start <const> = response.body:sub(1, 64):lower()
-  if not response.etag and (start == "" or start:find "^%s*<html" or start:find "^%s*<!doctype") then
+  local is_page <const> = not response.etag and (start == "" or start:find "^%s*<html" or start:find "^%s*<!doctype")
+  if is_page or not response.has_store_header and #response.body ~= object.size then
     return nil, object.key .. ": the response is not from the object store: check the endpoint", "EUNAVAILABLE"
   end
   if self.current.etag and #response.body ~= object.size then return overwritten(object) end

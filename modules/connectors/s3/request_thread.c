@@ -150,6 +150,7 @@ static void on_response(
         const char *range = http->header(http, "Content-Range");
         struct myco_buf empty = {0};
         job->http_status = http->status;
+        job->has_store_header = myco__s3_has_store_header(http);
         if (range != NULL) myco_text_copy(job->content_range, sizeof job->content_range, range);
         job->response_body = *http->body;
         *http->body = empty;

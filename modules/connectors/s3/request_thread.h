@@ -37,6 +37,7 @@ struct s3_job {
     struct myco_buf response_body;
     int status;      /* 0 or a MYCO_E* code */
     int http_status; /* of a successful response */
+    bool has_store_header;
     char content_range[80];
     char message[512];   /* the error or log message */
     char error_code[64]; /* S3's code, such as "SlowDown" */

@@ -55,9 +55,10 @@ static void many(struct conformance *run)
 }
 
 struct proxy {
-    uv_tcp_t listener, clients[16];
+    uv_tcp_t listener, clients[32];
     unsigned client_count;
-    const char *object; /* the content that is served, or NULL for none */
+    const char *object;        /* the content that is served, or NULL for none */
+    const char *const *script; /* If not NULL, the next responses. The last one repeats. */
 };
 
 static void allocate(uv_handle_t *handle, size_t size, uv_buf_t *buffer)
@@ -73,13 +74,21 @@ static void on_proxy_read(uv_stream_t *client, ssize_t size, const uv_buf_t *buf
     static char proceed[] = "HTTP/1.1 100 Continue\r\n\r\n";
     static char missing[] = "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n";
     static char failed[] = "HTTP/1.1 502 Bad Gateway\r\nContent-Length: 0\r\n\r\n";
-    const char *object = ((struct proxy *)client->data)->object;
+    struct proxy *proxy = client->data;
+    const char *object = proxy->object;
     if (size <= 0) return;
-    char found[128], method = buffer->base[0];
+    char found[256], method = buffer->base[0];
     char *text = method == 'P' ? proceed : method == 'H' ? missing : failed;
     if (object != NULL && (method == 'H' || method == 'G')) {
         snprintf(found, sizeof(found), "HTTP/1.1 200 OK\r\nContent-Length: %zu\r\n\r\n%s",
             strlen(object), method == 'G' ? object : "");
+        text = found;
+    }
+    if (proxy->script != NULL) {
+        const char *body = strchr(*proxy->script, '|');
+        snprintf(found, sizeof(found), "HTTP/1.1 %.*s\r\nContent-Length: %zu\r\n\r\n%s",
+            (int)(body - *proxy->script), *proxy->script, strlen(body + 1), body + 1);
+        proxy->script += proxy->script[1] != NULL;
         text = found;
     }
     uv_buf_t response = uv_buf_init(text, (unsigned)strlen(text));
@@ -89,12 +98,44 @@ static void on_proxy_read(uv_stream_t *client, ssize_t size, const uv_buf_t *buf
 static void on_proxy_connection(uv_stream_t *listener, int status)
 {
     struct proxy *proxy = listener->data;
-    if (status != 0 || proxy->client_count == 16) return;
+    if (status != 0 || proxy->client_count == 32) return;
     uv_tcp_t *client = &proxy->clients[proxy->client_count++];
     uv_tcp_init(listener->loop, client);
     client->data = proxy;
     uv_accept(listener, (uv_stream_t *)client);
     uv_read_start((uv_stream_t *)client, allocate, on_proxy_read);
+}
+
+#define SCRIPT(...) ((const char *const[]){__VA_ARGS__, NULL})
+#define LISTING                                                                                    \
+    "200 OK|<ListBucketResult><Contents><Key>k</Key><Size>4</Size></Contents></ListBucketResult>"
+
+/* Each response is a status line and any headers, a vertical bar, and the body. */
+static void misleading(struct conformance *run, struct proxy *proxy)
+{
+    struct conformance_answer answer = {0};
+    proxy->script = SCRIPT("200 OK\r\nContent-Type: text/html|<html>down</html>", LISTING);
+    is_int(conformance_get(run, &answer, "k", 0, 0), MYCO_EUNAVAILABLE,
+        "a web page is not the object");
+    proxy->script = SCRIPT("200 OK|", LISTING);
+    is_int(conformance_get(run, &answer, "k", 0, 0), MYCO_EUNAVAILABLE,
+        "an empty response is not the object");
+    proxy->script = SCRIPT("200 OK|abcd", LISTING);
+    ok(conformance_get(run, &answer, "k", 0, 0) == 0 && conformance_holds(&answer, "abcd"),
+        "the listed size confirms a response without an ETag");
+    proxy->script = SCRIPT("200 OK\r\nETag: \"1\"|abcd", LISTING);
+    ok(conformance_get(run, &answer, "k", 1, 2) == 0 && conformance_holds(&answer, "bc"),
+        "a range is taken from the whole object if the store ignores it");
+    proxy->script = SCRIPT("404 Not Found|", LISTING);
+    is_int(conformance_del(run, &answer, "k"), MYCO_EUNAVAILABLE,
+        "a bare 404 does not confirm a delete if the object is listed");
+    proxy->script = SCRIPT("200 OK\r\nContent-Type: text/html|<html>down</html>");
+    is_int(conformance_list(run, &answer, ""), MYCO_EUNAVAILABLE,
+        "a web page is not an empty listing");
+    is_int(conformance_del(run, &answer, "k"), MYCO_EUNAVAILABLE,
+        "a web page does not confirm a delete");
+    proxy->script = NULL;
+    conformance_reset(&answer);
 }
 
 static void behind_proxy(struct object_world *world)
@@ -131,6 +172,7 @@ static void behind_proxy(struct object_world *world)
         is_int(conformance_put(&run, &answer, "k", myco_str("vv"), 0),
             i == 4 ? 0 : MYCO_EUNAVAILABLE, "without metadata, only equal content confirms a put");
     }
+    misleading(&run, &proxy);
     conformance_reset(&answer);
     run.store->ops->close(run.store);
     myco_s3_url_release(&url);

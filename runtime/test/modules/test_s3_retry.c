@@ -15,7 +15,7 @@ enum { ANSWERS_MAX = 64 };
  * response. */
 struct script {
     int status, error;
-    const char *body, *date, *hash, *etag, *other_header;
+    const char *body, *date, *hash, *etag, *range, *other_header;
     bool lacks_etag;
 };
 
@@ -49,6 +49,7 @@ static const char *fake_header(const struct myco_http_response *answer, const ch
     if (strcmp(name, "ETag") == 0 && !pending->script->lacks_etag)
         return pending->script->etag != NULL ? pending->script->etag : "\"0\"";
     if (strcmp(name, "x-amz-meta-myco-sha256") == 0) return pending->script->hash;
+    if (strcmp(name, "Content-Range") == 0) return pending->script->range;
     const char *other_header = pending->script->other_header;
     if (other_header != NULL && strcmp(name, other_header) == 0) return "1";
     return NULL;
@@ -257,6 +258,36 @@ static void behind_proxy(struct conformance *run, struct fake *fake)
     is_int(conformance_put(run, &answer, "k", myco_str("v"), 0), 0, "a request ID confirms a put");
     is_int(conformance_put(run, &answer, "k", myco_str("v"), 0), 0, "an E-Tag confirms a put");
     is_int(fake->said, fake->script_count, "only a bare 404 causes a listing");
+    conformance_reset(&answer);
+}
+
+/* Each response has a successful or an expected status, but is not the result of the request. */
+static void misleading(struct conformance *run, struct fake *fake)
+{
+    struct conformance_answer answer = {0};
+    is_int(conformance_get(run, &answer, "k", 0, 0), MYCO_EUNAVAILABLE,
+        "a text without any header of a store is not the object");
+    is_int(conformance_get(run, &answer, "k", 0, 0), MYCO_EUNAVAILABLE,
+        "a part is not the whole object");
+    is_int(conformance_get(run, &answer, "k", 4, 2), MYCO_EUNAVAILABLE,
+        "a range with another start is rejected");
+    is_int(conformance_get(run, &answer, "k", 4, 2), MYCO_EUNAVAILABLE,
+        "a range that ends early is rejected");
+    is_int(conformance_get(run, &answer, "k", 4, 0), MYCO_EUNAVAILABLE,
+        "a body that is shorter than its range is rejected");
+    is_int(conformance_get(run, &answer, "k", 8, 5), 0, "a range may end at the end of the object");
+    is_int(conformance_get(run, &answer, "k", 0, 0), MYCO_EIO,
+        "status 416 does not make a whole object empty");
+    is_int(conformance_get(run, &answer, "k", 0, 0), MYCO_EUNAVAILABLE,
+        "a 404 with another code than NoSuchKey proves nothing if the object is listed");
+    is_int(conformance_put(run, &answer, "k", myco_str("v"), 0), MYCO_EUNAVAILABLE,
+        "an error with status 200 does not confirm a put");
+    is_int(conformance_put(run, &answer, "k", myco_str("v"), 0), MYCO_EUNAVAILABLE,
+        "the ETag of a web application's message does not confirm a put");
+    is_int(conformance_del(run, &answer, "k"), MYCO_EUNAVAILABLE,
+        "a web page with status 200 does not confirm a delete");
+    is_int(conformance_del(run, &answer, "k"), 0, "an empty response confirms a delete");
+    is_int(fake->said, fake->script_count, "each response was used");
     conformance_reset(&answer);
 }
 
@@ -613,6 +644,14 @@ int main(void)
         {200, .lacks_etag = true, .other_header = "x-amz-request-id"},
         {200, .lacks_etag = true, .other_header = "E-Tag"}};
     WITH(proxy_script, behind_proxy);
+    static const struct script misleading_script[] = {{200, .body = "{}", .lacks_etag = true},
+        {206, .body = "01", .range = "bytes 0-1/10"}, {206, .body = "01", .range = "bytes 0-1/10"},
+        {206, .body = "4", .range = "bytes 4-4/10"}, {206, .body = "45", .range = "bytes 4-9/10"},
+        {206, .body = "89", .range = "bytes 8-9/10"}, {416}, {404, .body = ERROR("NoSuchRoute")},
+        {200, .body = LISTING("p/k")}, {200, .body = ERROR("AccessDenied")},
+        {200, .body = "{}", .etag = "W/\"2-a\""}, {200, .body = "<html>"},
+        {204, .lacks_etag = true}};
+    WITH(misleading_script, misleading);
     WITH(whole_script, range_ignored);
     WITH(busy_script, busy);
     WITH(busy_script, no_store);

@@ -9,12 +9,14 @@ local task <const> = require "mycorrizal.task"
 
 local start <const>, talk <const> = plain.start, plain.talk
 
+local UNREAD_BYTES <const> = 3 << 20
+
 describe("the nats module", function()
   local folder, node, address
 
   setup(function()
     folder = helper.new_folder()
-    node, address = start(folder, 'unread = "3MiB"')
+    node, address = start(folder, ('unread = "%d"'):format(UNREAD_BYTES))
   end)
 
   teardown(function()
@@ -130,7 +132,7 @@ describe("a burst of messages to a slow NATS subscriber", function()
   -- Starts a node with this stall timeout and publishes the burst. Returns the publisher's task.
   local function burst(stall)
     local address
-    node, address = start(folder, ('unread = "3MiB", stall = "%s"'):format(stall))
+    node, address = start(folder, ('unread = "%d", stall = "%s"'):format(UNREAD_BYTES, stall))
     subscriber, publisher = talk(address, "{}"), talk(address, "{}")
     subscriber:ask "SUB burst 1\r\n"
     return task.spawn(function()
@@ -167,7 +169,7 @@ describe("a burst of messages to a slow NATS subscriber", function()
     local hasty <const>, before <const> = talk(subscriber.address, "{}"), count "stalls"
     hasty:ask ""
     -- While the first publisher is stalled, the backlog can be up to `unread` / 64 below the threshold for a stall.
-    local filler <const> = ("a"):rep((3 << 20) // 64 + 1)
+    local filler <const> = ("a"):rep(UNREAD_BYTES // 64 + 1)
     hasty:send(("PUB burst %d\r\n%s\r\nPUB burst 4\r\nlast\r\n"):format(#filler, filler))
     helper.wait_until("the other one to wait", 20, function() return count "stalls" > before end)
     hasty:close()

@@ -114,3 +114,22 @@ test("the policy editor updates after an automatic rollback, and doctor's advice
   await screenshot(page, "findings");
   await page.context().close();
 });
+
+test("the keyboard focus stays in the editor when the button that has it is disabled or removed", async () => {
+  await publish("focus", source("first"));
+  const { page, text, shows } = await openEditor("focus");
+  const hasFocus = () => page.evaluate(() => document.activeElement.matches("main :not(:disabled, [hidden]), main"));
+  await text.fill(source("second"));
+  await shows("Draft of version 2", source("second"));
+  // After the dialog of a publication closes, the new version can arrive while this button has the focus.
+  await page.getByRole("button", { name: "Publish…" }).focus();
+  await publish("focus", source("second"), { "at-once": true });
+  await shows("Version 2", source("second"));
+  assert.ok(await hasFocus(), "after the new version");
+  await text.fill(source("third"));
+  await page.getByRole("button", { name: "Discard draft" }).press("Enter");
+  assert.ok(await hasFocus(), "after the draft is discarded");
+  await page.locator(".toast button").press("Enter");
+  assert.ok(await hasFocus(), "after the notification is removed");
+  await page.context().close();
+});

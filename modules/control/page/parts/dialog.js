@@ -88,15 +88,21 @@ export function ask(title, body, { no, yes, isDanger, kind, act }) {
   return box;
 }
 
+/** @param {Element | null} box */
+function removeToast(box) {
+  if (box?.contains(document.activeElement)) document.querySelector("main")?.focus({ preventScroll: true });
+  box?.remove();
+}
+
 /**
  * A word at the bottom, for a moment.
  * @param {string} text
  * @param {() => void} [undo]
  */
 export function toast(text, undo) {
-  document.querySelector(".toast")?.remove();
+  removeToast(document.querySelector(".toast"));
   const take = () => {
-    box.remove();
+    removeToast(box);
     undo();
   };
   const box = h(
@@ -107,7 +113,7 @@ export function toast(text, undo) {
   );
   (document.querySelector("dialog[open]") || document.body).append(box);
   say(text);
-  setTimeout(() => box.remove(), undo ? 9000 : 4500);
+  setTimeout(() => removeToast(box), undo ? 9000 : 4500);
 }
 
 /**

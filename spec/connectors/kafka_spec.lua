@@ -36,7 +36,7 @@ describe("the kafka connector", function()
   local function new_topic(partitions) return broker:topic(nil, partitions) end
 
   local function open(options, context)
-    options.timeout, options.brokers = 10, options.brokers or broker.brokers
+    options.timeout, options.brokers = options.timeout or 10, options.brokers or broker.brokers
     return connector.destination("kafka", options, context)
   end
 
@@ -210,10 +210,9 @@ describe("the kafka connector", function()
       kafka.start_with "transaction.abort.timed.out.transaction.cleanup.interval.ms=500"
     finally(function() broker:kill() end)
     local topic <const>, relay <close> = broker:topic(), broker:relay()
-    local destination <const> = assert(open {
-      brokers = relay.brokers, topic = topic, home = topic,
-      settings = { ["transaction.timeout.ms"] = 2000, ["socket.timeout.ms"] = 2000 },
-    })
+    -- librdkafka limits its own timeout to the transaction's, so it must not know how short that is.
+    relay.transaction_timeout_ms = 2000
+    local destination <const> = assert(open { brokers = relay.brokers, topic = topic, home = topic, timeout = 60 })
     helper.wait_until("the first transaction", 60, function() return (destination:positions()) end)
     local held <const> = {}
     -- Holds back every commit request, because librdkafka retries.

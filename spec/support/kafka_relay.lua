@@ -6,11 +6,13 @@ local slow_network <const> = require "spec.support.slow_network"
 local M <const> = {}
 
 local END_TXN <const> = 26 -- the API key of the request that commits a transaction
+local INIT_PRODUCER_ID <const>, DEFAULT_TRANSACTION_TIMEOUT_MS <const> = 22, 60000
 
 ---@class spec.kafka.relay
 ---@field brokers string The address to which clients connect.
 ---@field network spec.slow_network The simulated network, whose round_trip_ms a test can change.
 ---@field on_commit ("lose"|fun(forward: fun()))? Drops the response to the next commit, or delays that commit.
+---@field transaction_timeout_ms integer? The broker receives this timeout instead of the client's default.
 ---@field private ports integer[]
 local Relay <const> = {}
 Relay.__index = Relay
@@ -18,11 +20,20 @@ Relay.__index = Relay
 -- librdkafka sends a commit only when no other request is in flight, so a commit is always at the start of a read.
 local function is_commit(bytes) return #bytes > 6 and string.unpack(">i2", bytes, 5) == END_TXN end
 
+local function replace_transaction_timeout(bytes, timeout_ms)
+  if #bytes <= 6 or string.unpack(">i2", bytes, 5) ~= INIT_PRODUCER_ID then return bytes end
+  local at <const> = assert(bytes:find(string.pack(">i4", DEFAULT_TRANSACTION_TIMEOUT_MS), 13, true))
+  return bytes:sub(1, at - 1) .. string.pack(">i4", timeout_ms) .. bytes:sub(at + 4)
+end
+
 local function pipe(self, from, to)
   local network <const> = self.network
   local later <const>, is_request <const> = network:delay_line(), from:getsockname().port == self.ports[1]
   from:nodelay(true)
   from:read_start(function(_, bytes)
+    if is_request and bytes and self.transaction_timeout_ms then
+      bytes = replace_transaction_timeout(bytes, self.transaction_timeout_ms)
+    end
     local function forward()
       if bytes and network.handles[to] and self.doomed ~= from then return to:write(bytes) end
       network:release(from)

@@ -37,8 +37,8 @@ struct libs3_task {
     enum s3_operation operation;
     char mark[17]; /* a random ID in the metadata of a put */
     bool is_confirmed;
-    bool has_etag, is_web_page; /* These describe the last response. */
-    bool has_doubtful_bytes;    /* A get has received bytes that a listing must confirm. */
+    bool has_etag, is_text, is_web_page; /* These describe the last response. */
+    bool has_doubtful_bytes;             /* A get has received bytes that a listing must confirm. */
     unsigned attempt_number;
     struct myco_timer attempt_timer;
     int reject_status;
@@ -132,7 +132,8 @@ static bool start_next_request(struct libs3_task *task, S3Status status)
 {
     bool is_absent = status_of(status) == MYCO_ENOTFOUND;
     if (task->operation == GET && status == S3StatusOK)
-        task->has_doubtful_bytes = !task->has_etag || task->is_web_page ||
+        task->has_doubtful_bytes = (!task->has_etag && (task->is_text || task->bytes.size == 0)) ||
+                                   task->is_web_page ||
                                    (task->size > 0 && task->bytes.size > task->size);
     if (task->operation == HEAD_THEN_PUT && is_absent)
         task->operation = PUT;
@@ -206,8 +207,9 @@ static S3Status on_properties(const S3ResponseProperties *properties, void *data
 {
     struct libs3_task *task = data;
     task->has_etag = properties->eTag != NULL;
-    task->is_web_page =
-        properties->contentType != NULL && strstr(properties->contentType, "html") != NULL;
+    const char *type = properties->contentType != NULL ? properties->contentType : "";
+    task->is_text = strstr(type, "text/") != NULL || strstr(type, "json") != NULL;
+    task->is_web_page = strstr(type, "html") != NULL;
     task->is_confirmed = task->operation == PUT && task->has_etag && !task->is_web_page;
     for (int i = 0; task->operation == HEAD_AFTER_PUT && i < properties->metaDataCount; i++)
         task->is_confirmed |= strcmp(properties->metaData[i].value, task->mark) == 0;
@@ -298,7 +300,7 @@ static void send_attempt(void *data)
     }
     task->attempt_number++;
     task->sent_size = 0;
-    task->has_etag = task->is_web_page = false;
+    task->has_etag = task->is_text = task->is_web_page = false;
     if (task->operation == GET) myco_buf_clear(&task->bytes);
     switch (task->operation) {
     case HEAD_THEN_PUT:

@@ -266,9 +266,12 @@ static void keep_range(const struct s3_task *task, struct myco_buf *bytes)
 /* Returns false for a proxy's own response, and for another range than the one requested. */
 static bool is_requested_content(const struct s3_task *task, const struct myco_http_response *http)
 {
+    const char *type = http->header(http, "Content-Type");
+    bool is_message =
+        http->body->size == 0 || (type != NULL && (strstr(type, "text/") || strstr(type, "json")));
     if (http->status != 206)
         return http->header(http, "x-amz-meta-myco-sha256") != NULL ||
-               (myco__s3_has_store_header(http) && !myco__s3_is_web_page(http));
+               (!myco__s3_is_web_page(http) && (!is_message || myco__s3_has_store_header(http)));
     const char *range = http->header(http, "Content-Range");
     unsigned long long first, last, total = 0;
     if (range == NULL || sscanf(range, "bytes %llu-%llu/%llu", &first, &last, &total) < 2)

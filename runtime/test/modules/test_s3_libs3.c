@@ -120,7 +120,7 @@ static void misleading(struct conformance *run, struct proxy *proxy)
     proxy->script = SCRIPT("200 OK|", LISTING);
     is_int(conformance_get(run, &answer, "k", 0, 0), MYCO_EUNAVAILABLE,
         "an empty response is not the object");
-    proxy->script = SCRIPT("200 OK|abcd", LISTING);
+    proxy->script = SCRIPT("200 OK\r\nContent-Type: text/plain|abcd", LISTING);
     ok(conformance_get(run, &answer, "k", 0, 0) == 0 && conformance_holds(&answer, "abcd"),
         "the listed size confirms a response without an ETag");
     proxy->script = SCRIPT("200 OK\r\nETag: \"1\"|abcd", LISTING);

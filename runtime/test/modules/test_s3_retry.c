@@ -15,7 +15,7 @@ enum { ANSWERS_MAX = 64 };
  * response. */
 struct script {
     int status, error;
-    const char *body, *date, *hash, *etag, *range, *other_header;
+    const char *body, *date, *hash, *etag, *range, *type, *other_header;
     bool lacks_etag;
 };
 
@@ -50,6 +50,7 @@ static const char *fake_header(const struct myco_http_response *answer, const ch
         return pending->script->etag != NULL ? pending->script->etag : "\"0\"";
     if (strcmp(name, "x-amz-meta-myco-sha256") == 0) return pending->script->hash;
     if (strcmp(name, "Content-Range") == 0) return pending->script->range;
+    if (strcmp(name, "Content-Type") == 0) return pending->script->type;
     const char *other_header = pending->script->other_header;
     if (other_header != NULL && strcmp(name, other_header) == 0) return "1";
     return NULL;
@@ -265,8 +266,9 @@ static void behind_proxy(struct conformance *run, struct fake *fake)
 static void misleading(struct conformance *run, struct fake *fake)
 {
     struct conformance_answer answer = {0};
+    is_int(conformance_get(run, &answer, "k", 0, 0), 0, "a store may omit all of its headers");
     is_int(conformance_get(run, &answer, "k", 0, 0), MYCO_EUNAVAILABLE,
-        "a text without any header of a store is not the object");
+        "a message without any header of a store is not the object");
     is_int(conformance_get(run, &answer, "k", 0, 0), MYCO_EUNAVAILABLE,
         "a part is not the whole object");
     is_int(conformance_get(run, &answer, "k", 4, 2), MYCO_EUNAVAILABLE,
@@ -644,7 +646,8 @@ int main(void)
         {200, .lacks_etag = true, .other_header = "x-amz-request-id"},
         {200, .lacks_etag = true, .other_header = "E-Tag"}};
     WITH(proxy_script, behind_proxy);
-    static const struct script misleading_script[] = {{200, .body = "{}", .lacks_etag = true},
+    static const struct script misleading_script[] = {{200, .body = "v", .lacks_etag = true},
+        {200, .body = "{}", .type = "application/json", .lacks_etag = true},
         {206, .body = "01", .range = "bytes 0-1/10"}, {206, .body = "01", .range = "bytes 0-1/10"},
         {206, .body = "4", .range = "bytes 4-4/10"}, {206, .body = "45", .range = "bytes 4-9/10"},
         {206, .body = "89", .range = "bytes 8-9/10"}, {416}, {404, .body = ERROR("NoSuchRoute")},

@@ -9,6 +9,7 @@
 #include "cli/run.h"
 
 #include <inttypes.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 #include <uv.h>
@@ -32,6 +33,7 @@
 #include "platform/stop_request.h"
 
 #define READY_POLL_MS   100  /* How often requests are checked until the node is ready. */
+#define MODULE_WAIT_MS  1000 /* How long starting modules can delay the ready line. */
 #define HEALTH_CHECK_MS 3000 /* The interval between checks of the node's health and memory. */
 
 /* Begins Lua source that runs the config file's `declarations` and stores the resulting table in
@@ -186,6 +188,32 @@ static void print_ready_line(const struct myco *node, const char *cluster)
     myco_buf_free(&line);
 }
 
+static void count_starting_modules(const struct myco_event *event, void *count)
+{
+    bool has_ended =
+        !strcmp(event->kind, "module.started") || !strcmp(event->kind, "module.failed");
+    atomic_fetch_add((atomic_int *)count, !strcmp(event->kind, "module.starting") - has_ended);
+}
+
+static void on_events_replayed(const struct myco_result *result, void *count)
+{
+    (void)result;
+    atomic_fetch_sub((atomic_int *)count, 1);
+}
+
+/* Waits for the modules that listen only once the node is ready, such as the Redis server. */
+static int await_modules(struct myco *node, struct myco_err *err)
+{
+    static atomic_int pending_count = 1; /* The replay of earlier events counts too. */
+    struct myco_event_watch *watch;
+    int rc = myco_watch_events(node, 0, count_starting_modules, &pending_count, &watch, err);
+    if (rc) return rc;
+    rc = myco_wait_ready_async(node, MODULE_WAIT_MS, on_events_replayed, &pending_count);
+    for (int ms = 0; !rc && pending_count > 0 && ms < MODULE_WAIT_MS; ms++) uv_sleep(1);
+    myco_unwatch_events(watch, NULL, NULL);
+    return rc ? myco_err(err, rc, "cannot wait for the modules: %s", myco_strerror(rc)) : 0;
+}
+
 static int serve_until_stopped(struct myco *node, struct run_context *program)
 {
     struct myco_err err = {0};
@@ -194,7 +222,7 @@ static int serve_until_stopped(struct myco *node, struct run_context *program)
     while ((result = myco_wait_ready(node, READY_POLL_MS, &err)) == MYCO_ETIMEDOUT) {
         if (should_stop(node, program, 0)) return MYCO_EXIT_OK;
     }
-    if (result < 0) return myco_perror(&err);
+    if (result < 0 || await_modules(node, &err)) return myco_perror(&err);
     print_ready_line(node, program->options.node.cluster);
     myco_report_service_status(MYCO_OS_SERVICE_READY, "Serves");
     while (!should_stop(node, program, HEALTH_CHECK_MS)) {

@@ -248,28 +248,13 @@ void myco_s3_listing_free(struct myco_s3_listing *listing)
     memset(listing, 0, sizeof(*listing));
 }
 
-struct element_text_search {
-    const char *name;
-    char *text;
-    size_t capacity;
-    bool is_found;
-};
-
-static void on_single_element_end(struct xml_document *document, const char *name)
-{
-    struct element_text_search *reader = document->data;
-    if (reader->is_found || document->too_long || document->text_size >= reader->capacity ||
-        strcmp(name, reader->name) != 0)
-        return;
-    memcpy(reader->text, document->text, document->text_size + 1);
-    reader->is_found = true;
-}
-
 bool myco_s3_read_element(struct myco_slice xml, const char *name, char *text, size_t size)
 {
-    struct element_text_search reader = {name, text, size, false};
-    struct xml_document document = {.on_end = on_single_element_end, .data = &reader};
-    return read_document(&document, xml) && reader.is_found;
+    char *copy = myco_s3_copy_element(xml, name);
+    bool fits = copy != NULL && strlen(copy) < size;
+    if (fits) memcpy(text, copy, strlen(copy) + 1);
+    myco_free(copy);
+    return fits;
 }
 
 struct elements_reader {

@@ -221,16 +221,11 @@ void redis_do_hexpire(struct redis_call *call)
 
 void redis_do_hpersist(struct redis_call *call)
 {
-    struct request request = {.call = call, .fields_index = 2};
+    bool deletes = call->command == REDIS_DO_hgetdel;
+    struct request request = {
+        .call = call, .fields_index = 2, .expires_ms = deletes ? call->run->now_ms : 0};
     if (read_numfields(&request, 1, ERR_NUMFIELDS) && open_hash(&request))
-        change_field_expiries(&request, false);
-}
-
-void redis_do_hgetdel(struct redis_call *call)
-{
-    struct request request = {.call = call, .fields_index = 2, .expires_ms = call->run->now_ms};
-    if (read_numfields(&request, 1, ERR_NUMFIELDS) && open_hash(&request))
-        change_field_expiries(&request, true);
+        change_field_expiries(&request, deletes);
 }
 
 /* HGETEX key [EX | PX | EXAT | PXAT time | PERSIST] FIELDS numfields field… */

@@ -13,30 +13,21 @@ static bool lookup_hash(struct redis_call *call, const struct myco_container **h
     return redis_lookup_container(call, call->arguments[1], MYCO_TYPE_HASH, hash);
 }
 
-static void reply_field(
-    const struct redis_call *call, const struct myco_container *hash, struct myco_slice field)
-{
-    struct myco_slice value = {NULL, 0};
-    if (redis_hash_find(call->run, hash, field, &value))
-        myco_resp_bytes(call->out, value);
-    else
-        myco_resp_null(call->out, call->run->resp_version);
-    redis_charge_bytes(call->run, 0, value.size);
-}
-
 void redis_do_hget(struct redis_call *call)
 {
     const struct myco_container *hash;
-    if (lookup_hash(call, &hash)) reply_field(call, hash, call->arguments[2]);
-}
-
-void redis_do_hmget(struct redis_call *call)
-{
-    const struct myco_container *hash;
     if (!lookup_hash(call, &hash)) return;
-    myco_resp_array(call->out, call->argc - 2);
-    for (uint32_t i = 2; i < call->argc && redis_charge_argument_search(call, i); i++)
-        reply_field(call, hash, call->arguments[i]);
+    bool is_many = call->command == REDIS_DO_hmget;
+    if (is_many) myco_resp_array(call->out, call->argc - 2);
+    for (uint32_t i = 2; i < call->argc && (!is_many || redis_charge_argument_search(call, i));
+         i++) {
+        struct myco_slice value = {NULL, 0};
+        if (redis_hash_find(call->run, hash, call->arguments[i], &value))
+            myco_resp_bytes(call->out, value);
+        else
+            myco_resp_null(call->out, call->run->resp_version);
+        redis_charge_bytes(call->run, 0, value.size);
+    }
 }
 
 void redis_do_hstrlen(struct redis_call *call)

@@ -12,11 +12,6 @@ void redis_prefetch_init(struct redis_command_lookahead *prefetch, struct myco_s
     prefetch->next = prefetch->count = 0;
 }
 
-void redis_prefetch_close(struct redis_command_lookahead *prefetch)
-{
-    myco_resp_reader_free(&prefetch->reader);
-}
-
 /* Parses the next commands in advance, until the array of commands or of arguments is full. */
 static void parse_ahead(struct redis_command_lookahead *prefetch, struct redis_run *run)
 {

@@ -30,4 +30,3 @@ void redis_prefetch_init(struct redis_command_lookahead *prefetch, struct myco_s
 /* Returns the next command. Returns NULL at the end, for malformed input, or without memory. */
 const struct redis_parsed_command *redis_prefetch_next(
     struct redis_command_lookahead *prefetch, struct redis_run *run);
-void redis_prefetch_close(struct redis_command_lookahead *prefetch);

@@ -223,7 +223,7 @@ struct redis_run_progress redis_run_execute(
         argument_count += parsed->argument_count;
         if (!atomic && (is_run_full(run) || argument_count >= BATCH_ARGUMENTS_MAX)) break;
     }
-    redis_prefetch_close(&prefetch);
+    myco_resp_reader_free(&prefetch.reader);
     return progress;
 }
 

@@ -110,10 +110,13 @@ bool redis_add_float(struct redis_call *call, const struct myco_slice *current,
 #define redis_do_georadiusbymember_ro redis_do_georadius
 #define redis_do_geosearch            redis_do_georadius
 #define redis_do_geosearchstore       redis_do_georadius
+#define redis_do_getdel               redis_do_get
 #define redis_do_hexists              redis_do_hstrlen
 #define redis_do_hexpireat            redis_do_hexpire
 #define redis_do_hexpiretime          redis_do_httl
+#define redis_do_hgetdel              redis_do_hpersist
 #define redis_do_hkeys                redis_do_hgetall
+#define redis_do_hmget                redis_do_hget
 #define redis_do_hmset                redis_do_hset
 #define redis_do_hpexpire             redis_do_hexpire
 #define redis_do_hpexpireat           redis_do_hexpire
@@ -124,6 +127,7 @@ bool redis_add_float(struct redis_call *call, const struct myco_slice *current,
 #define redis_do_lpushx               redis_do_lpush
 #define redis_do_move_from            redis_do_del
 #define redis_do_move_to              redis_do_restore
+#define redis_do_msetnx               redis_do_mset
 #define redis_do_pexpire              redis_do_expire
 #define redis_do_pexpireat            redis_do_expire
 #define redis_do_pexpiretime          redis_do_ttl
@@ -137,6 +141,7 @@ bool redis_add_float(struct redis_call *call, const struct myco_slice *current,
 #define redis_do_scard                redis_do_llen
 #define redis_do_sdiff                redis_do_sinter
 #define redis_do_sdiffstore           redis_do_sinterstore
+#define redis_do_smismember           redis_do_sismember
 #define redis_do_sort_ro              redis_do_sort
 #define redis_do_spublish             redis_do_publish
 #define redis_do_srandmember          redis_do_hrandfield
@@ -161,6 +166,7 @@ bool redis_add_float(struct redis_call *call, const struct myco_slice *current,
 #define redis_do_zinterstore          redis_do_zinter
 #define redis_do_zlexcount            redis_do_zcount
 #define redis_do_zmpop                redis_do_lmpop
+#define redis_do_zmscore              redis_do_zscore
 #define redis_do_zpopmax              redis_do_zpopmin
 #define redis_do_zrandmember          redis_do_hrandfield
 #define redis_do_zrangebylex          redis_do_zrange

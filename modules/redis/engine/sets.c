@@ -24,15 +24,10 @@ static void put_member(struct myco_buf *edits, struct myco_slice member)
 void redis_do_sismember(struct redis_call *call)
 {
     const struct myco_container *set;
-    if (open_set(call, 1, &set)) myco_resp_integer(call->out, has_member(set, call->arguments[2]));
-}
-
-void redis_do_smismember(struct redis_call *call)
-{
-    const struct myco_container *set;
     if (!open_set(call, 1, &set)) return;
-    myco_resp_array(call->out, call->argc - 2);
-    for (uint32_t i = 2; i < call->argc && redis_charge_argument_search(call, i); i++)
+    bool is_many = call->command == REDIS_DO_smismember;
+    if (is_many) myco_resp_array(call->out, call->argc - 2);
+    for (uint32_t i = 2; i < call->argc && (!is_many || redis_charge_argument_search(call, i)); i++)
         myco_resp_integer(call->out, has_member(set, call->arguments[i]));
 }
 

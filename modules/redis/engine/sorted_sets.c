@@ -151,29 +151,18 @@ void redis_do_zincrby(struct redis_call *call)
 
 /* ── Single members ── */
 
-static void reply_member_score(
-    const struct redis_call *call, const struct myco_container *sorted, struct myco_slice member)
-{
-    double score;
-    if (find_member(sorted, member, &score, NULL))
-        redis_reply_score(call, score);
-    else
-        myco_resp_null(call->out, call->run->resp_version);
-}
-
 void redis_do_zscore(struct redis_call *call)
 {
     const struct myco_container *sorted;
-    if (open_sorted_set(call, &sorted)) reply_member_score(call, sorted, call->arguments[2]);
-}
-
-void redis_do_zmscore(struct redis_call *call)
-{
-    const struct myco_container *sorted;
+    double score;
     if (!open_sorted_set(call, &sorted)) return;
-    myco_resp_array(call->out, call->argc - 2);
-    for (uint32_t i = 2; i < call->argc && redis_charge_argument_search(call, i); i++)
-        reply_member_score(call, sorted, call->arguments[i]);
+    bool is_many = call->command == REDIS_DO_zmscore;
+    if (is_many) myco_resp_array(call->out, call->argc - 2);
+    for (uint32_t i = 2; i < call->argc && (!is_many || redis_charge_argument_search(call, i)); i++)
+        if (find_member(sorted, call->arguments[i], &score, NULL))
+            redis_reply_score(call, score);
+        else
+            myco_resp_null(call->out, call->run->resp_version);
 }
 
 void redis_do_zrank(struct redis_call *call)

@@ -27,6 +27,7 @@ void redis_do_get(struct redis_call *call)
     struct redis_string string;
     if (!redis_string_open(call, call->arguments[1], &string)) return;
     reply_value(call, string.exists, &string.entry);
+    if (string.exists && call->command == REDIS_DO_getdel) redis_del(call->run, call->arguments[1]);
 }
 
 void redis_do_mget(struct redis_call *call)
@@ -174,24 +175,21 @@ static bool put_pairs(struct redis_call *call)
     return true;
 }
 
-static bool check_paired_arguments(const struct redis_call *call)
-{
-    return call->argc % 2 || redis_reject_arity(call);
-}
-
 void redis_do_mset(struct redis_call *call)
 {
-    if (check_paired_arguments(call) && put_pairs(call)) myco_resp_text(call->out, "OK");
-}
-
-void redis_do_msetnx(struct redis_call *call)
-{
     struct redis_entry entry;
-    bool any_exists = false;
-    if (!check_paired_arguments(call)) return;
-    for (uint32_t i = 1; i < call->argc && redis_charge(call->run, 10); i += 2)
+    bool if_absent = call->command == REDIS_DO_msetnx, any_exists = false;
+    if (call->argc % 2 == 0) {
+        redis_reject_arity(call);
+        return;
+    }
+    for (uint32_t i = 1; if_absent && i < call->argc && redis_charge(call->run, 10); i += 2)
         any_exists |= redis_lookup(call->run, call->arguments[i], &entry);
-    if (any_exists || put_pairs(call)) myco_resp_integer(call->out, !any_exists);
+    if (!any_exists && !put_pairs(call)) return;
+    if (if_absent)
+        myco_resp_integer(call->out, !any_exists);
+    else
+        myco_resp_text(call->out, "OK");
 }
 
 void redis_do_getset(struct redis_call *call)
@@ -201,14 +199,6 @@ void redis_do_getset(struct redis_call *call)
     uint64_t expires_ms = redis_default_expiry(call->run);
     if (redis_put(call, call->arguments[1], call->arguments[2], expires_ms))
         reply_value(call, string.exists, &string.entry);
-}
-
-void redis_do_getdel(struct redis_call *call)
-{
-    struct redis_string string;
-    if (!redis_string_open(call, call->arguments[1], &string)) return;
-    reply_value(call, string.exists, &string.entry);
-    if (string.exists) redis_del(call->run, call->arguments[1]);
 }
 
 /* GETEX key [EX seconds | … | PERSIST] */

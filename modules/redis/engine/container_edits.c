@@ -219,8 +219,9 @@ bool redis_apply_edits(struct redis_call *call, struct myco_slice key, struct my
     return ok;
 }
 
-bool redis_replace_container(struct redis_call *call, struct myco_slice key, struct myco_buf *edits,
-    const struct myco_container **result)
+/* Replaces the key's value with the result of `edits`. An empty result deletes the key. */
+static bool replace_container(struct redis_call *call, struct myco_slice key,
+    struct myco_buf *edits, const struct myco_container **result)
 {
     struct redis_run *run = call->run;
     struct myco__edit_progress edit_progress = {0};
@@ -249,7 +250,7 @@ struct myco_buf redis_begin_replacing_edits(enum myco_type type)
 void redis_store_result(struct redis_call *call, struct myco_slice key, struct myco_buf *edits)
 {
     const struct myco_container *result;
-    if (redis_replace_container(call, key, edits, &result))
+    if (replace_container(call, key, edits, &result))
         myco_resp_integer(call->out, (int64_t)redis_count(result));
 }
 

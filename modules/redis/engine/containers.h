@@ -41,9 +41,6 @@ bool redis_lookup_unexpired(struct redis_call *call, struct myco_slice key, enum
  * if it has already replied or written. */
 MYCO_OPTIONAL_RESULT bool redis_apply_edits(struct redis_call *call, struct myco_slice key,
     struct myco_buf *edits, const struct myco_container **result);
-/* Replaces the key's value with the result of `edits`. An empty result deletes the key. */
-bool redis_replace_container(struct redis_call *call, struct myco_slice key, struct myco_buf *edits,
-    const struct myco_container **result);
 /* For the *STORE commands. redis_begin_replacing_edits() starts a list of edits to an empty
  * container. redis_store_result() stores the result in `key`, frees the edits, and replies with its
  * length. */

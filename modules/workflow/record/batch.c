@@ -475,3 +475,18 @@ void rec_fail_row(struct rec_batch *batch, struct rec_row *row, const char *form
         .reason_size = (uint32_t)reason_size,
         .failed_step = batch->running_step};
 }
+
+bool rec_has_mixed_encoding(const struct rec_batch *batch)
+{
+    return (batch->encoding & ~REC_CR_LINE_ENDS) == REC_MIXED;
+}
+
+bool rec_mixed_text_to_utf8(struct rec_batch *batch, uint32_t *pos, uint32_t *size)
+{
+    uint8_t *out = *size < UINT32_MAX / 4 ? rec_batch_reserve(batch, *size * 3 + 1) : NULL;
+    if (!out) return false;
+    *size = (uint32_t)rec_decode_mixed_encoding(out, batch->data + *pos, *size);
+    out[*size] = '\n';
+    *pos = rec_batch_commit_reserved(batch, *size + 1);
+    return true;
+}

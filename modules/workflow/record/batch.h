@@ -212,3 +212,10 @@ uint64_t rec_line_number(const struct rec_batch *batch, uint32_t pos);
 /* Marks the row as failed, so that later steps skip it, and records the reason and the step. */
 void rec_fail_row(struct rec_batch *batch, struct rec_row *row, const char *format, ...)
     MYCO_PRINTF(3, 4);
+
+/* In an input with mixed encodings (REC_MIXED), each non-UTF-8 record is converted separately, so
+ * that one stray byte does not change how other records are read. */
+bool rec_has_mixed_encoding(const struct rec_batch *batch);
+/* Appends a UTF-8 copy of the text at `*pos` to the batch, followed by a newline that is not
+ * counted, and sets `*pos` and `*size` to the copy. Returns false if the batch is full. */
+bool rec_mixed_text_to_utf8(struct rec_batch *batch, uint32_t *pos, uint32_t *size);

@@ -10,7 +10,6 @@
 #include "record/cast.h"
 #include "record/csv.h"
 #include "record/locale_values.h"
-#include "record/mixed_text.h"
 #include "record/option.h"
 #include "record/parser.h"
 #include "record/simd_mask.h"

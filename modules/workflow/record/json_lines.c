@@ -4,7 +4,6 @@
 #include "base/utf8.h"
 #include "platform/text.h"
 #include "record/json.h"
-#include "record/mixed_text.h"
 #include "record/parser.h"
 
 /* Returns the offset after the last complete line. At the end of the input, the last line needs no

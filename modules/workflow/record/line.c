@@ -6,7 +6,6 @@
 
 #include "base/mem.h"
 #include "base/utf8.h"
-#include "record/mixed_text.h"
 #include "record/parser.h"
 
 int rec_line_reader_new(struct rec_line_reader **reader, const char *format, struct rec_keys *keys,

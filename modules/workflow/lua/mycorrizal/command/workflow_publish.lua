@@ -1,7 +1,6 @@
 -- The `pulse workflow` commands that manage published workflows, whose definitions are stored in the cluster.
 
 local apply_export <const> = require "mycorrizal.workflow.cli.apply_export"
-local command_if_version <const> = require "mycorrizal.command.if_version"
 local daemon_registry <const> = require "mycorrizal.fleet.daemon_registry"
 local definition_plan <const> = require "mycorrizal.workflow.definition.plan"
 local definition_published <const> = require "mycorrizal.workflow.definition.published"
@@ -147,10 +146,11 @@ end
 local function roll_back(published, context, args, flags)
   local current_version, message, code = published:get(args.name)
   if not current_version and code ~= "ENOTFOUND" then return nil, message, code end
-  local is_expected
-  is_expected, message, code = command_if_version(flags["if-version"], current_version and current_version.version,
-    "workflow " .. args.name)
-  if not is_expected then return nil, message, code end
+  local expected <const>, current <const> = flags["if-version"], current_version and current_version.version or 0
+  if expected and expected ~= current then
+    return nil, ("workflow %s %s, but version %d was expected; read it again and retry"):format(
+      args.name, current == 0 and "does not exist" or ("is at version %d"):format(current), expected), "ECONFLICT"
+  end
   local previous
   for _, publication in ipairs(published:versions(args.name)) do
     if publication.version == (flags.to or publication.version)

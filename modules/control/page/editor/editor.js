@@ -282,7 +282,6 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
     const { version } = draft.published;
     const name = draft.isNew && draft.name === "new" ? "New workflow" : draft.name;
     const word = draft.isChanged ? `Draft of version ${version + 1}` : `Version ${draft.active.version}`;
-    const show = () => versions(draft, { mayChange, done });
     const said = JSON.stringify([name, word, flow?.state, flow?.message, rollout]);
     if (said !== titled) {
       fill(
@@ -290,7 +289,7 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
         h("a", { href: address("workflows") }, "Workflows"),
         h("h1", { title: name }, name),
         flow && state(flow.state, undefined, flow.message),
-        version ? button(word, show, { kind: "small" }) : null,
+        version ? button(word, () => versions(draft, { mayChange, done }), { kind: "small" }) : null,
         ROLLOUTS[rollout?.state]?.(rollout),
       );
     }

@@ -41,9 +41,6 @@ bool redis_lookup_unexpired(struct redis_call *call, struct myco_slice key, enum
  * if it has already replied or written. */
 MYCO_OPTIONAL_RESULT bool redis_apply_edits(struct redis_call *call, struct myco_slice key,
     struct myco_buf *edits, const struct myco_container **result);
-/* Replaces the key's value with the result of `edits`. An empty result deletes the key. */
-bool redis_replace_container(struct redis_call *call, struct myco_slice key, struct myco_buf *edits,
-    const struct myco_container **result);
 /* For the *STORE commands. redis_begin_replacing_edits() starts a list of edits to an empty
  * container. redis_store_result() stores the result in `key`, frees the edits, and replies with its
  * length. */
@@ -90,11 +87,5 @@ void redis_reply_score(const struct redis_call *call, double score);
 /* Parses "1.5", "inf" or "-inf", and "(1.5" if `is_exclusive` is not NULL. Sends no error reply. */
 bool redis_read_score(struct myco_slice text, double *score, bool *is_exclusive);
 
-/* Replies with random elements, for KEY [count [values_option]]. The option is like WITHSCORES. */
-void redis_reply_random(struct redis_call *call, enum myco_type type, const char *values_option);
-
 /* Returns "listpack" or "intset" if Redis would encode the collection that way, or else NULL. */
 const char *redis_compact_encoding(const struct myco_container *container);
-
-/* Implements HSCAN, SSCAN and ZSCAN: KEY cursor [MATCH pattern] [COUNT count]. */
-void redis_scan_container(struct redis_call *call, enum myco_type type);

@@ -13,38 +13,21 @@ static bool lookup_hash(struct redis_call *call, const struct myco_container **h
     return redis_lookup_container(call, call->arguments[1], MYCO_TYPE_HASH, hash);
 }
 
-static void reply_field(
-    const struct redis_call *call, const struct myco_container *hash, struct myco_slice field)
-{
-    struct myco_slice value = {NULL, 0};
-    if (redis_hash_find(call->run, hash, field, &value))
-        myco_resp_bytes(call->out, value);
-    else
-        myco_resp_null(call->out, call->run->resp_version);
-    redis_charge_bytes(call->run, 0, value.size);
-}
-
 void redis_do_hget(struct redis_call *call)
 {
     const struct myco_container *hash;
-    if (lookup_hash(call, &hash)) reply_field(call, hash, call->arguments[2]);
-}
-
-void redis_do_hmget(struct redis_call *call)
-{
-    const struct myco_container *hash;
     if (!lookup_hash(call, &hash)) return;
-    myco_resp_array(call->out, call->argc - 2);
-    for (uint32_t i = 2; i < call->argc && redis_charge_argument_search(call, i); i++)
-        reply_field(call, hash, call->arguments[i]);
-}
-
-void redis_do_hexists(struct redis_call *call)
-{
-    const struct myco_container *hash;
-    struct myco_slice value;
-    if (lookup_hash(call, &hash))
-        myco_resp_integer(call->out, redis_hash_find(call->run, hash, call->arguments[2], &value));
+    bool is_many = call->command == REDIS_DO_hmget;
+    if (is_many) myco_resp_array(call->out, call->argc - 2);
+    for (uint32_t i = 2; i < call->argc && (!is_many || redis_charge_argument_search(call, i));
+         i++) {
+        struct myco_slice value = {NULL, 0};
+        if (redis_hash_find(call->run, hash, call->arguments[i], &value))
+            myco_resp_bytes(call->out, value);
+        else
+            myco_resp_null(call->out, call->run->resp_version);
+        redis_charge_bytes(call->run, 0, value.size);
+    }
 }
 
 void redis_do_hstrlen(struct redis_call *call)
@@ -52,8 +35,8 @@ void redis_do_hstrlen(struct redis_call *call)
     const struct myco_container *hash;
     struct myco_slice value = {NULL, 0};
     if (!lookup_hash(call, &hash)) return;
-    redis_hash_find(call->run, hash, call->arguments[2], &value);
-    myco_resp_integer(call->out, (int64_t)value.size);
+    bool exists = redis_hash_find(call->run, hash, call->arguments[2], &value);
+    myco_resp_integer(call->out, call->command == REDIS_DO_hexists ? exists : (int64_t)value.size);
 }
 
 void redis_do_hlen(struct redis_call *call)
@@ -63,8 +46,11 @@ void redis_do_hlen(struct redis_call *call)
         myco_resp_integer(call->out, (int64_t)redis_hash_unexpired_count(call->run, hash));
 }
 
-static void reply_all(struct redis_call *call, enum redis_range_reply_format style)
+void redis_do_hgetall(struct redis_call *call)
 {
+    enum redis_range_reply_format style = call->command == REDIS_DO_hkeys   ? REDIS_STYLE_KEYS
+                                          : call->command == REDIS_DO_hvals ? REDIS_STYLE_VALUES
+                                                                            : REDIS_STYLE_FIELDS;
     const struct myco_container *hash;
     if (!redis_lookup_unexpired(call, call->arguments[1], MYCO_TYPE_HASH, &hash)) return;
     if (style == REDIS_STYLE_FIELDS)
@@ -74,59 +60,26 @@ static void reply_all(struct redis_call *call, enum redis_range_reply_format sty
     redis_reply_range(call, &(struct redis_range){hash, 0, redis_count(hash), style, false});
 }
 
-void redis_do_hkeys(struct redis_call *call)
-{
-    reply_all(call, REDIS_STYLE_KEYS);
-}
-
-void redis_do_hvals(struct redis_call *call)
-{
-    reply_all(call, REDIS_STYLE_VALUES);
-}
-
-void redis_do_hgetall(struct redis_call *call)
-{
-    reply_all(call, REDIS_STYLE_FIELDS);
-}
-
-/* HRANDFIELD key [count [WITHVALUES]]: a negative count allows repeated fields. */
-void redis_do_hrandfield(struct redis_call *call)
-{
-    redis_reply_random(call, MYCO_TYPE_HASH, "withvalues");
-}
-
-void redis_do_hscan(struct redis_call *call)
-{
-    redis_scan_container(call, MYCO_TYPE_HASH);
-}
-
-/* Sets the command's fields. Returns how many are new, or -1 after an error reply. */
-static int64_t set_fields(struct redis_call *call)
+/* HSET replies with the number of new fields, and HMSET with OK. */
+void redis_do_hset(struct redis_call *call)
 {
     const struct myco_container *hash;
     struct myco_buf edits = {0};
     if (call->argc % 2) {
         redis_reject_arity(call);
-        return -1;
+        return;
     }
-    if (!lookup_hash(call, &hash)) return -1;
+    if (!lookup_hash(call, &hash)) return;
     int64_t old_count = (int64_t)redis_hash_unexpired_count(call->run, hash);
     myco_edits_begin(&edits, MYCO_TYPE_HASH);
     for (uint32_t i = 2; i < call->argc && redis_charge_argument_search(call, i); i += 2)
         myco_edit_put(&edits, &(struct myco__element){call->arguments[i], call->arguments[i + 1]});
-    if (!redis_apply_edits(call, call->arguments[1], &edits, &hash)) return -1;
-    return (int64_t)redis_hash_unexpired_count(call->run, hash) - old_count;
-}
-
-void redis_do_hset(struct redis_call *call)
-{
-    int64_t added_count = set_fields(call);
-    if (added_count >= 0) myco_resp_integer(call->out, added_count);
-}
-
-void redis_do_hmset(struct redis_call *call)
-{
-    if (set_fields(call) >= 0) myco_resp_text(call->out, "OK");
+    if (!redis_apply_edits(call, call->arguments[1], &edits, &hash)) return;
+    if (call->command == REDIS_DO_hmset)
+        myco_resp_text(call->out, "OK");
+    else
+        myco_resp_integer(
+            call->out, (int64_t)redis_hash_unexpired_count(call->run, hash) - old_count);
 }
 
 static bool set_field(

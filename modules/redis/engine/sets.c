@@ -21,24 +21,13 @@ static void put_member(struct myco_buf *edits, struct myco_slice member)
     myco_edit_put(edits, &element);
 }
 
-void redis_do_scard(struct redis_call *call)
-{
-    const struct myco_container *set;
-    if (open_set(call, 1, &set)) myco_resp_integer(call->out, (int64_t)redis_count(set));
-}
-
 void redis_do_sismember(struct redis_call *call)
 {
     const struct myco_container *set;
-    if (open_set(call, 1, &set)) myco_resp_integer(call->out, has_member(set, call->arguments[2]));
-}
-
-void redis_do_smismember(struct redis_call *call)
-{
-    const struct myco_container *set;
     if (!open_set(call, 1, &set)) return;
-    myco_resp_array(call->out, call->argc - 2);
-    for (uint32_t i = 2; i < call->argc && redis_charge_argument_search(call, i); i++)
+    bool is_many = call->command == REDIS_DO_smismember;
+    if (is_many) myco_resp_array(call->out, call->argc - 2);
+    for (uint32_t i = 2; i < call->argc && (!is_many || redis_charge_argument_search(call, i)); i++)
         myco_resp_integer(call->out, has_member(set, call->arguments[i]));
 }
 
@@ -51,23 +40,16 @@ void redis_do_smembers(struct redis_call *call)
         call, &(struct redis_range){set, 0, redis_count(set), REDIS_STYLE_KEYS, false});
 }
 
-void redis_do_sscan(struct redis_call *call)
+/* Implements SADD, SREM and ZREM. */
+void redis_do_sadd(struct redis_call *call)
 {
-    redis_scan_container(call, MYCO_TYPE_SET);
-}
-
-void redis_do_srandmember(struct redis_call *call)
-{
-    redis_reply_random(call, MYCO_TYPE_SET, NULL);
-}
-
-static void add_or_remove_members(struct redis_call *call, bool adds)
-{
+    enum myco_type type = call->command == REDIS_DO_zrem ? MYCO_TYPE_SORTED : MYCO_TYPE_SET;
+    bool adds = call->command == REDIS_DO_sadd;
     const struct myco_container *set;
     struct myco_buf edits = {0};
-    if (!open_set(call, 1, &set)) return;
+    if (!redis_lookup_container(call, call->arguments[1], type, &set)) return;
     uint64_t old_count = redis_count(set);
-    myco_edits_begin(&edits, MYCO_TYPE_SET);
+    myco_edits_begin(&edits, type);
     for (uint32_t i = 2; i < call->argc && redis_charge_argument_search(call, i); i++) {
         if (has_member(set, call->arguments[i]) == adds) continue;
         if (adds)
@@ -82,16 +64,6 @@ static void add_or_remove_members(struct redis_call *call, bool adds)
     uint64_t new_count = redis_count(set);
     myco_resp_integer(call->out,
         (int64_t)(new_count > old_count ? new_count - old_count : old_count - new_count));
-}
-
-void redis_do_sadd(struct redis_call *call)
-{
-    add_or_remove_members(call, true);
-}
-
-void redis_do_srem(struct redis_call *call)
-{
-    add_or_remove_members(call, false);
 }
 
 struct spop_state {
@@ -262,8 +234,11 @@ static bool combine_sets(
     return !call->run->status;
 }
 
-static void reply_combined(struct redis_call *call, enum set_operation operation)
+void redis_do_sinter(struct redis_call *call)
 {
+    enum set_operation operation = call->command == REDIS_DO_sinter   ? SET_INTER
+                                   : call->command == REDIS_DO_sunion ? SET_UNION
+                                                                      : SET_DIFF;
     struct myco_buf members = {0};
     struct set_combination state = {.operation = operation, .out = &members};
     if (combine_sets(call, 1, call->argc - 1, &state)) {
@@ -273,44 +248,17 @@ static void reply_combined(struct redis_call *call, enum set_operation operation
     myco_buf_free(&members);
 }
 
-static void store_combined(struct redis_call *call, enum set_operation operation)
+void redis_do_sinterstore(struct redis_call *call)
 {
+    enum set_operation operation = call->command == REDIS_DO_sinterstore   ? SET_INTER
+                                   : call->command == REDIS_DO_sunionstore ? SET_UNION
+                                                                           : SET_DIFF;
     struct myco_buf edits = redis_begin_replacing_edits(MYCO_TYPE_SET);
     struct set_combination combination = {.operation = operation, .out = &edits, .is_store = true};
     if (combine_sets(call, 2, call->argc - 2, &combination))
         redis_store_result(call, call->arguments[1], &edits);
     else
         myco_buf_free(&edits);
-}
-
-void redis_do_sinter(struct redis_call *call)
-{
-    reply_combined(call, SET_INTER);
-}
-
-void redis_do_sunion(struct redis_call *call)
-{
-    reply_combined(call, SET_UNION);
-}
-
-void redis_do_sdiff(struct redis_call *call)
-{
-    reply_combined(call, SET_DIFF);
-}
-
-void redis_do_sinterstore(struct redis_call *call)
-{
-    store_combined(call, SET_INTER);
-}
-
-void redis_do_sunionstore(struct redis_call *call)
-{
-    store_combined(call, SET_UNION);
-}
-
-void redis_do_sdiffstore(struct redis_call *call)
-{
-    store_combined(call, SET_DIFF);
 }
 
 /* SINTERCARD numkeys key … [LIMIT limit] */

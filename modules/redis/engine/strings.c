@@ -27,6 +27,7 @@ void redis_do_get(struct redis_call *call)
     struct redis_string string;
     if (!redis_string_open(call, call->arguments[1], &string)) return;
     reply_value(call, string.exists, &string.entry);
+    if (string.exists && call->command == REDIS_DO_getdel) redis_del(call->run, call->arguments[1]);
 }
 
 void redis_do_mget(struct redis_call *call)
@@ -152,22 +153,13 @@ void redis_do_setnx(struct redis_call *call)
     myco_resp_integer(call->out, !exists);
 }
 
-static void set_with_ttl(struct redis_call *call, unsigned time_flags)
+void redis_do_setex(struct redis_call *call)
 {
+    unsigned time_flags = call->command == REDIS_DO_setex ? REDIS_SECONDS : 0;
     uint64_t expires_ms;
     if (!redis_read_time(call, 2, time_flags, true, &expires_ms)) return;
     if (redis_put(call, call->arguments[1], call->arguments[3], expires_ms))
         myco_resp_text(call->out, "OK");
-}
-
-void redis_do_setex(struct redis_call *call)
-{
-    set_with_ttl(call, REDIS_SECONDS);
-}
-
-void redis_do_psetex(struct redis_call *call)
-{
-    set_with_ttl(call, 0);
 }
 
 /* Writes all key-value pairs of MSET or MSETNX. Returns false after an error reply. */
@@ -183,24 +175,21 @@ static bool put_pairs(struct redis_call *call)
     return true;
 }
 
-static bool check_paired_arguments(const struct redis_call *call)
-{
-    return call->argc % 2 || redis_reject_arity(call);
-}
-
 void redis_do_mset(struct redis_call *call)
 {
-    if (check_paired_arguments(call) && put_pairs(call)) myco_resp_text(call->out, "OK");
-}
-
-void redis_do_msetnx(struct redis_call *call)
-{
     struct redis_entry entry;
-    bool any_exists = false;
-    if (!check_paired_arguments(call)) return;
-    for (uint32_t i = 1; i < call->argc && redis_charge(call->run, 10); i += 2)
+    bool if_absent = call->command == REDIS_DO_msetnx, any_exists = false;
+    if (call->argc % 2 == 0) {
+        redis_reject_arity(call);
+        return;
+    }
+    for (uint32_t i = 1; if_absent && i < call->argc && redis_charge(call->run, 10); i += 2)
         any_exists |= redis_lookup(call->run, call->arguments[i], &entry);
-    if (any_exists || put_pairs(call)) myco_resp_integer(call->out, !any_exists);
+    if (!any_exists && !put_pairs(call)) return;
+    if (if_absent)
+        myco_resp_integer(call->out, !any_exists);
+    else
+        myco_resp_text(call->out, "OK");
 }
 
 void redis_do_getset(struct redis_call *call)
@@ -210,14 +199,6 @@ void redis_do_getset(struct redis_call *call)
     uint64_t expires_ms = redis_default_expiry(call->run);
     if (redis_put(call, call->arguments[1], call->arguments[2], expires_ms))
         reply_value(call, string.exists, &string.entry);
-}
-
-void redis_do_getdel(struct redis_call *call)
-{
-    struct redis_string string;
-    if (!redis_string_open(call, call->arguments[1], &string)) return;
-    reply_value(call, string.exists, &string.entry);
-    if (string.exists) redis_del(call->run, call->arguments[1]);
 }
 
 /* GETEX key [EX seconds | … | PERSIST] */
@@ -265,12 +246,18 @@ void redis_do_setrange(struct redis_call *call)
     myco_resp_integer(call->out, (int64_t)string.size);
 }
 
-/* Implements INCRBY. A very large string has an empty entry.value, so it is no integer either. */
-static void increment_by(struct redis_call *call, int64_t increment)
+/* Implements INCR, DECR, INCRBY and DECRBY. A very large string has an empty entry.value, so it is no integer either. */
+void redis_do_incr(struct redis_call *call)
 {
     struct redis_string string;
     char text[INTEGER_TEXT_MAX];
-    int64_t number = 0;
+    int64_t number = 0, increment = 1;
+    if (call->argc > 2 && !redis_parse_int(call, 2, &increment)) return;
+    if ((call->command == REDIS_DO_decr || call->command == REDIS_DO_decrby) &&
+        __builtin_sub_overflow(0, increment, &increment)) {
+        myco_resp_error(call->out, "ERR decrement would overflow");
+        return;
+    }
     if (!redis_string_open(call, call->arguments[1], &string)) return;
     if (string.exists && !myco_resp_number(string.entry.value, &number)) {
         myco_resp_error(call->out, REDIS_ERR_NOT_INTEGER);
@@ -283,32 +270,6 @@ static void increment_by(struct redis_call *call, int64_t increment)
     int text_size = snprintf(text, sizeof text, "%lld", (long long)number);
     if (redis_string_replace(call, &string, myco_bytes(text, (size_t)text_size)))
         myco_resp_integer(call->out, number);
-}
-
-void redis_do_incr(struct redis_call *call)
-{
-    increment_by(call, 1);
-}
-
-void redis_do_decr(struct redis_call *call)
-{
-    increment_by(call, -1);
-}
-
-void redis_do_incrby(struct redis_call *call)
-{
-    int64_t increment;
-    if (redis_parse_int(call, 2, &increment)) increment_by(call, increment);
-}
-
-void redis_do_decrby(struct redis_call *call)
-{
-    int64_t decrement;
-    if (!redis_parse_int(call, 2, &decrement)) return;
-    if (decrement == INT64_MIN)
-        myco_resp_error(call->out, "ERR decrement would overflow");
-    else
-        increment_by(call, -decrement);
 }
 
 static bool parse_float(struct myco_slice bytes, long double *number)

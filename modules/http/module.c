@@ -14,6 +14,7 @@
 #include "http/response.h"
 #include "http/server.h"
 #include "http/websocket_frames.h"
+#include "platform/thread.h"
 #include "sandbox/lua_values.h"
 
 #define INBOX_METATABLE    "mycorrizal.http.desk"
@@ -410,11 +411,15 @@ static int compute_hmac(lua_State *L)
 {
     uint8_t out[EVP_MAX_MD_SIZE];
     unsigned digest_size;
-    const EVP_MD *algorithm = EVP_get_digestbyname(luaL_checkstring(L, 1));
+    const char *name = luaL_checkstring(L, 1);
     struct myco_slice key = module_opt_slice(L, 2), text = module_opt_slice(L, 3);
-    if (!algorithm ||
-        !HMAC(algorithm, key.data, (int)key.size, text.data, text.size, out, &digest_size))
-        return 0;
+    { /* A Lua error must not leave this block. */
+        MYCO_DEFER_FORK();
+        const EVP_MD *algorithm = EVP_get_digestbyname(name);
+        if (!algorithm ||
+            !HMAC(algorithm, key.data, (int)key.size, text.data, text.size, out, &digest_size))
+            return 0;
+    }
     lua_pushlstring(L, (char *)out, digest_size);
     return 1;
 }

@@ -8,6 +8,7 @@
 
 #include "base/calendar.h"
 #include "platform/text.h"
+#include "platform/thread.h"
 
 static bool status_allows_body(int status)
 {
@@ -75,6 +76,7 @@ bool http_write_upgrade(struct myco_buf *out, const struct http_head *head)
         return false;
     memcpy(text, key.data, key.size);
     memcpy(text + key.size, salt, sizeof salt);
+    MYCO_DEFER_FORK();
     if (!EVP_Digest(text, strlen(text), digest, &digest_size, EVP_sha1(), NULL)) return false;
     EVP_EncodeBlock(accept, digest, (int)digest_size);
     myco_buf_printf(out,

@@ -7,6 +7,8 @@
 #include <lua.h>
 #include <openssl/err.h>
 
+#include "platform/thread.h"
+
 #define RSA_BITS_MIN 2048
 
 MYCO_API int luaopen_jose(lua_State *L);
@@ -31,14 +33,18 @@ static int verify_token(lua_State *L)
     size_t token_size, key_size;
     const char *token_text = luaL_checklstring(L, 1, &token_size);
     const char *key_text = luaL_checklstring(L, 2, &key_size);
-    cjose_err err = {0};
-    cjose_jws_t *token = cjose_jws_import(token_text, token_size, &err);
-    cjose_jwk_t *key = cjose_jwk_import(key_text, key_size, &err);
-    const char *reason = check_signature(token, key);
-    if (token) cjose_jws_release(token);
-    if (key) cjose_jwk_release(key);
-    /* Errors that stay in this thread's queue would be blamed on its next TLS operation. */
-    ERR_clear_error();
+    const char *reason;
+    { /* A Lua error must not leave this block. */
+        MYCO_DEFER_FORK();
+        cjose_err err = {0};
+        cjose_jws_t *token = cjose_jws_import(token_text, token_size, &err);
+        cjose_jwk_t *key = cjose_jwk_import(key_text, key_size, &err);
+        reason = check_signature(token, key);
+        if (token) cjose_jws_release(token);
+        if (key) cjose_jwk_release(key);
+        /* Errors that stay in this thread's queue would be blamed on its next TLS operation. */
+        ERR_clear_error();
+    }
     if (!reason) {
         lua_pushboolean(L, 1);
         return 1;

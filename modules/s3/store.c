@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "platform/text.h"
+#include "platform/thread.h"
 #include "s3/private.h"
 #include "s3/url.h"
 
@@ -227,8 +228,10 @@ static void s3_del_many(struct myco_object_store *base, const char *const *keys,
         put_delete_key(store_of(base), keys[i], &body);
     }
     myco_buf_printf(&body, "</Delete>");
-    is_valid =
-        is_valid && !body.failed && EVP_Digest(body.data, body.size, md5, NULL, EVP_md5(), NULL);
+    if (is_valid) {
+        MYCO_DEFER_FORK();
+        is_valid = !body.failed && EVP_Digest(body.data, body.size, md5, NULL, EVP_md5(), NULL);
+    }
     struct s3_task *task = new_task(base, is_valid ? NULL : "", data);
     task->cb = cb;
     if (!task->reject_status) {

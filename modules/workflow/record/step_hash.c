@@ -2,6 +2,7 @@
 #include <openssl/core_names.h>
 #include <openssl/evp.h>
 
+#include "platform/thread.h"
 #include "record/builtin_steps.h"
 #include "record/value.h"
 #include "record/value_steps.h"
@@ -63,6 +64,7 @@ static void hash_value(struct rec_value_step *base, struct rec_batch *batch, str
 static int create_digest(
     struct rec_value_step *base, struct rec_options given, struct myco_err *err)
 {
+    MYCO_DEFER_FORK();
     (void)given;
     struct hash *step = (struct hash *)base;
     struct myco_slice key = myco_str(step->key);

@@ -39,7 +39,8 @@ enum {
     REC_UNTYPED = 8,     /* From a text-only format; may be read as a number or date. */
     REC_EXACT = 16,      /* The number is from a decimal column, not from a floating-point one. */
     REC_UNRELIABLE = 32, /* In a delete (CDC): the deleted row may have had another value. */
-    REC_SQL_COLUMN = 64  /* Expressions treat it as SQL does. Such a string is a padded char(n). */
+    REC_SQL_COLUMN = 64, /* Expressions treat it as SQL does. Such a string is a padded char(n). */
+    REC_JSON_VALUE = 128 /* The string is the value of a JSON column, so its quotes belong to it. */
 };
 
 struct rec_cell {
@@ -211,3 +212,10 @@ uint64_t rec_line_number(const struct rec_batch *batch, uint32_t pos);
 /* Marks the row as failed, so that later steps skip it, and records the reason and the step. */
 void rec_fail_row(struct rec_batch *batch, struct rec_row *row, const char *format, ...)
     MYCO_PRINTF(3, 4);
+
+/* In an input with mixed encodings (REC_MIXED), each non-UTF-8 record is converted separately, so
+ * that one stray byte does not change how other records are read. */
+bool rec_has_mixed_encoding(const struct rec_batch *batch);
+/* Appends a UTF-8 copy of the text at `*pos` to the batch, followed by a newline that is not
+ * counted, and sets `*pos` and `*size` to the copy. Returns false if the batch is full. */
+bool rec_mixed_text_to_utf8(struct rec_batch *batch, uint32_t *pos, uint32_t *size);

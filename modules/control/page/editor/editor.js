@@ -1,6 +1,6 @@
 // A workflow: its picture, its text and its form are three views of one draft, always in step.
 
-import { h, fill, isNarrow } from "../dom.js";
+import { h, fill, isNarrow, keepPlace } from "../dom.js";
 import { flowsWith } from "../flows.js";
 import { button, choose as chooser, failure, notAllowed, state, withCode } from "../parts/controls.js";
 import { attempt, copy, dialog, toast } from "../parts/dialog.js";
@@ -282,7 +282,6 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
     const { version } = draft.published;
     const name = draft.isNew && draft.name === "new" ? "New workflow" : draft.name;
     const word = draft.isChanged ? `Draft of version ${version + 1}` : `Version ${draft.active.version}`;
-    const show = () => versions(draft, { mayChange, done });
     const said = JSON.stringify([name, word, flow?.state, flow?.message, rollout]);
     if (said !== titled) {
       fill(
@@ -290,11 +289,12 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
         h("a", { href: address("workflows") }, "Workflows"),
         h("h1", { title: name }, name),
         flow && state(flow.state, undefined, flow.message),
-        version ? button(word, show, { kind: "small" }) : null,
+        version ? button(word, () => versions(draft, { mayChange, done }), { kind: "small" }) : null,
         ROLLOUTS[rollout?.state]?.(rollout),
       );
     }
     titled = said; // numbers change all the time, and who presses a button means the one that is there
+    const restoreFocus = keepPlace(place); // A button loses the focus when it is hidden or disabled.
     discard.hidden = !draft.isChanged || (draft.isNew && !draft.plan.steps.length);
     undo.disabled = !draft.before.length;
     redo.disabled = !draft.undone.length;
@@ -302,6 +302,7 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
     pause.textContent = flow?.state === "paused" ? "Resume" : "Pause";
     send.hidden = !mayChange;
     if (send.dataset.held == null) send.disabled = !draft.plan.steps.length || !draft.isChanged;
+    restoreFocus();
   }
 
   // ── In step ──

@@ -151,40 +151,23 @@ void redis_do_zincrby(struct redis_call *call)
 
 /* ── Single members ── */
 
-void redis_do_zcard(struct redis_call *call)
-{
-    const struct myco_container *sorted_set;
-    if (open_sorted_set(call, &sorted_set))
-        myco_resp_integer(call->out, (int64_t)redis_count(sorted_set));
-}
-
-static void reply_member_score(
-    const struct redis_call *call, const struct myco_container *sorted, struct myco_slice member)
-{
-    double score;
-    if (find_member(sorted, member, &score, NULL))
-        redis_reply_score(call, score);
-    else
-        myco_resp_null(call->out, call->run->resp_version);
-}
-
 void redis_do_zscore(struct redis_call *call)
 {
     const struct myco_container *sorted;
-    if (open_sorted_set(call, &sorted)) reply_member_score(call, sorted, call->arguments[2]);
-}
-
-void redis_do_zmscore(struct redis_call *call)
-{
-    const struct myco_container *sorted;
+    double score;
     if (!open_sorted_set(call, &sorted)) return;
-    myco_resp_array(call->out, call->argc - 2);
-    for (uint32_t i = 2; i < call->argc && redis_charge_argument_search(call, i); i++)
-        reply_member_score(call, sorted, call->arguments[i]);
+    bool is_many = call->command == REDIS_DO_zmscore;
+    if (is_many) myco_resp_array(call->out, call->argc - 2);
+    for (uint32_t i = 2; i < call->argc && (!is_many || redis_charge_argument_search(call, i)); i++)
+        if (find_member(sorted, call->arguments[i], &score, NULL))
+            redis_reply_score(call, score);
+        else
+            myco_resp_null(call->out, call->run->resp_version);
 }
 
-static void reply_rank(struct redis_call *call, bool from_last)
+void redis_do_zrank(struct redis_call *call)
 {
+    bool from_last = call->command == REDIS_DO_zrevrank;
     const struct myco_container *sorted;
     double score;
     uint64_t rank;
@@ -205,44 +188,6 @@ static void reply_rank(struct redis_call *call, bool from_last)
     if (with_scores) myco_resp_array(call->out, 2);
     myco_resp_integer(call->out, (int64_t)(from_last ? sorted->element_count - rank - 1 : rank));
     if (with_scores) redis_reply_score(call, score);
-}
-
-void redis_do_zrank(struct redis_call *call)
-{
-    reply_rank(call, false);
-}
-
-void redis_do_zrevrank(struct redis_call *call)
-{
-    reply_rank(call, true);
-}
-
-void redis_do_zrem(struct redis_call *call)
-{
-    const struct myco_container *sorted;
-    struct myco_buf edits = {0};
-    double score;
-    if (!open_sorted_set(call, &sorted)) return;
-    uint64_t old_count = redis_count(sorted);
-    myco_edits_begin(&edits, MYCO_TYPE_SORTED);
-    for (uint32_t i = 2; i < call->argc && redis_charge_argument_search(call, i); i++)
-        if (find_member(sorted, call->arguments[i], &score, NULL))
-            myco_edit_delete(&edits, call->arguments[i]);
-    if (edits.size == 1)
-        myco_buf_free(&edits);
-    else if (!redis_apply_edits(call, call->arguments[1], &edits, &sorted))
-        return;
-    myco_resp_integer(call->out, (int64_t)(old_count - redis_count(sorted)));
-}
-
-void redis_do_zscan(struct redis_call *call)
-{
-    redis_scan_container(call, MYCO_TYPE_SORTED);
-}
-
-void redis_do_zrandmember(struct redis_call *call)
-{
-    redis_reply_random(call, MYCO_TYPE_SORTED, "withscores");
 }
 
 /* ── Ranges ── */
@@ -395,17 +340,32 @@ static bool select_range(struct redis_call *call, uint32_t argument, bool is_gen
     return true;
 }
 
-static void run_range_query(struct redis_call *call, struct zset_range range, bool is_generic)
+/* Returns the kind of range that the name of the command implies. */
+static enum range_kind range_kind_of(const struct redis_call *call)
 {
-    const struct myco_container *sorted;
-    uint64_t from, end;
-    if (select_range(call, 1, is_generic, &range, &sorted, &from, &end))
-        reply_range(call, sorted, &range, from, end);
+    switch (call->command) {
+    case REDIS_DO_zcount:
+    case REDIS_DO_zrangebyscore:
+    case REDIS_DO_zremrangebyscore:
+    case REDIS_DO_zrevrangebyscore: return BY_SCORE;
+    case REDIS_DO_zlexcount:
+    case REDIS_DO_zrangebylex:
+    case REDIS_DO_zremrangebylex:
+    case REDIS_DO_zrevrangebylex: return BY_LEX;
+    default: return BY_RANK;
+    }
 }
 
 void redis_do_zrange(struct redis_call *call)
 {
-    run_range_query(call, (struct zset_range){0}, true);
+    struct zset_range range = {.kind = range_kind_of(call),
+        .reverse = call->command == REDIS_DO_zrevrange ||
+                   call->command == REDIS_DO_zrevrangebyscore ||
+                   call->command == REDIS_DO_zrevrangebylex};
+    const struct myco_container *sorted;
+    uint64_t from, end;
+    if (select_range(call, 1, call->command == REDIS_DO_zrange, &range, &sorted, &from, &end))
+        reply_range(call, sorted, &range, from, end);
 }
 
 struct range_store_state {
@@ -434,31 +394,6 @@ void redis_do_zrangestore(struct redis_call *call)
     redis_store_result(call, call->arguments[1], &edits);
 }
 
-void redis_do_zrevrange(struct redis_call *call)
-{
-    run_range_query(call, (struct zset_range){.reverse = true}, false);
-}
-
-void redis_do_zrangebyscore(struct redis_call *call)
-{
-    run_range_query(call, (struct zset_range){.kind = BY_SCORE}, false);
-}
-
-void redis_do_zrevrangebyscore(struct redis_call *call)
-{
-    run_range_query(call, (struct zset_range){.kind = BY_SCORE, .reverse = true}, false);
-}
-
-void redis_do_zrangebylex(struct redis_call *call)
-{
-    run_range_query(call, (struct zset_range){.kind = BY_LEX}, false);
-}
-
-void redis_do_zrevrangebylex(struct redis_call *call)
-{
-    run_range_query(call, (struct zset_range){.kind = BY_LEX, .reverse = true}, false);
-}
-
 /* ── Counting and removing ranges ── */
 
 /* Fails like redis_apply_edits(). */
@@ -473,46 +408,23 @@ MYCO_OPTIONAL_RESULT static bool remove_rank_range(
     return redis_apply_edits(call, call->arguments[1], &edits, &sorted);
 }
 
-/* Replies with the number of members in a range, after removing them if `removes` is set. */
-static void count_or_remove_range(struct redis_call *call, enum range_kind kind, bool removes)
+/* Replies with the number of members in a range, which ZREMRANGEBY… also removes. */
+void redis_do_zcount(struct redis_call *call)
 {
+    bool removes = redis_specs[call->command].flags & REDIS_WRITE;
     const struct myco_container *sorted_set;
     struct zset_range range = {
-        .kind = kind, .first = call->arguments[2], .last = call->arguments[3]};
+        .kind = range_kind_of(call), .first = call->arguments[2], .last = call->arguments[3]};
     uint64_t from, end;
     if (open_sorted_set(call, &sorted_set) && find_range(call, sorted_set, &range, &from, &end) &&
         (!removes || remove_rank_range(call, from, end - from)))
         myco_resp_integer(call->out, (int64_t)(end - from));
 }
 
-void redis_do_zcount(struct redis_call *call)
-{
-    count_or_remove_range(call, BY_SCORE, false);
-}
-
-void redis_do_zlexcount(struct redis_call *call)
-{
-    count_or_remove_range(call, BY_LEX, false);
-}
-
-void redis_do_zremrangebyrank(struct redis_call *call)
-{
-    count_or_remove_range(call, BY_RANK, true);
-}
-
-void redis_do_zremrangebyscore(struct redis_call *call)
-{
-    count_or_remove_range(call, BY_SCORE, true);
-}
-
-void redis_do_zremrangebylex(struct redis_call *call)
-{
-    count_or_remove_range(call, BY_LEX, true);
-}
-
 /* Implements ZPOPMIN and ZPOPMAX. Without a count, the reply is a flat pair, even in RESP3. */
-static void pop_members(struct redis_call *call, bool is_max)
+void redis_do_zpopmin(struct redis_call *call)
 {
+    bool is_max = call->command == REDIS_DO_zpopmax;
     const struct myco_container *sorted;
     int64_t wanted_count;
     if (!redis_parse_pop_count(call, &wanted_count)) return;
@@ -530,14 +442,4 @@ static void pop_members(struct redis_call *call, bool is_max)
         reply_range(call, sorted, &range, start_rank, start_rank + popped);
     }
     remove_rank_range(call, start_rank, popped);
-}
-
-void redis_do_zpopmin(struct redis_call *call)
-{
-    pop_members(call, false);
-}
-
-void redis_do_zpopmax(struct redis_call *call)
-{
-    pop_members(call, true);
 }

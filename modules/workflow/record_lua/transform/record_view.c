@@ -99,7 +99,7 @@ void myco__view_push_field(lua_State *L, struct record_view *view, int tables, i
 /* Returns whether a cell has a type or digits that its Lua value does not show. */
 static inline bool has_hidden_details(const struct rec_cell *cell)
 {
-    return cell->flags & (REC_UNTYPED | REC_EXACT) || cell->type > REC_STRING ||
+    return cell->flags & (REC_UNTYPED | REC_EXACT | REC_JSON_VALUE) || cell->type > REC_STRING ||
            cell->type == REC_DECIMAL || (cell->type == REC_INTEGER && cell->size >= 19);
 }
 
@@ -276,8 +276,7 @@ void myco__push_record_view(lua_State *L, struct record_engine *engine, int tabl
     myco__push_record_methods(L, &engine->keys);
     make_method_closures(L, index);
     luaL_setfuncs(L, methods, 3);
-    lua_pushboolean(L, 0);
-    lua_setfield(L, -2, "__metatable");
+    myco__set_boolean(L, "__metatable", 0);
     lua_setmetatable(L, -2);
 }
 

@@ -29,8 +29,6 @@
 #define FORGET_CHECK_INTERVAL_MS 60000
 #define LEAVE_REPEATS            2
 #define WARN_EVERY_MS            10000 /* Between warnings about rejected datagrams. */
-/* A duplicate's datagram can be late, so it must be this much younger to count as the later one. */
-#define DUPLICATE_AGE_MARGIN_MS 1000
 
 static uint64_t next_due_ms(const struct myco_swim *swim)
 {
@@ -198,9 +196,9 @@ static void receive_from_duplicate(struct myco_swim *swim, const struct myco__sw
     while (myco__decode_message(&reader, &message)) {
         has_sync_request |= message.type == MYCO__SYNC && (message.flags & MYCO__SYNC_REQUEST);
         if (!myco__is_duplicate_of(&swim->self.pub, &message.record)) continue;
-        uint64_t own_age_ms = min_u64(myco_swim_uptime_ms(swim), UINT32_MAX);
+        /* The receiver of a request decides. A reply shows that its sender has not stopped. */
         myco__report_duplicate_id(swim, header->generation,
-            (uint64_t)message.record.age_ms + DUPLICATE_AGE_MARGIN_MS >= own_age_ms);
+            !has_sync_request || message.record.age_ms > myco_swim_uptime_ms(swim));
         is_duplicate = true;
     }
     if (!has_sync_request || !is_duplicate) return;

@@ -116,8 +116,7 @@ void core_join_try(void *data)
         return;
     if (myco_raft_log_is_leader(core->log) && !myco_raft_log_can_grant_leases(core->log)) return;
     if (!core->member->own_cluster.id) return; /* The cluster must be bootstrapped first. */
-    /* The only voter needs no gossip to join. If it is also the only member, it does not wait. */
-    if (myco_swim_is_checking_copy(core->swim) && core->state->members.count > 1) return;
+    if (myco_swim_is_checking_copy(core->swim)) return; /* The only voter needs no gossip to join. */
     if (core_is_client_node(core)) {
         if (core_client_node_may_join(core)) submit_join(core, on_joined);
         return;

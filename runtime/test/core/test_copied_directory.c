@@ -101,10 +101,10 @@ static void check_starts_are_rejected(unsigned seed, const char *situation)
     unsigned rejected_count = 0;
     for (int i = 0; i < 3; i++) {
         start_and_wait(COPY, seed);
-        rejected_count += is_rejected(COPY);
+        rejected_count += is_rejected(COPY) && !myco_core_is_ready(world.nodes[COPY].core);
         crash(COPY);
     }
-    is_int(rejected_count, 3, "%s: the copy stops at each start", situation);
+    is_int(rejected_count, 3, "%s: each start of the copy stops before it is ready", situation);
     ok(is_running(ORIGINAL), "%s: the original keeps running", situation);
 }
 
@@ -131,12 +131,12 @@ static void test_copy_that_reaches_only_a_member(void)
     myco_sim_free(world.sim);
 }
 
-static void test_slow_members(void)
+static void test_slow_members(unsigned member_count)
 {
-    begin(2);
+    begin(member_count);
     copy_while_stopped();
-    for (unsigned host = 0; host < 2; host++) myco_sim_pause(world.sim, host, 700);
-    start_and_wait(COPY, 1);
+    for (unsigned host = 0; host < member_count; host++) myco_sim_pause(world.sim, host, 700);
+    start_and_wait(COPY, member_count - 1);
     ok(is_rejected(COPY) && !myco_core_is_ready(world.nodes[COPY].core),
         "the copy of the only voter does not become ready while the members are slow");
     ok(is_running(ORIGINAL), "the only voter keeps running");
@@ -159,6 +159,22 @@ static void test_isolated_copy(unsigned member_count, const char *situation)
     crash(COPY);
     myco_sim_repair_all_links(world.sim);
     check_starts_are_rejected(seed, situation);
+    myco_sim_free(world.sim);
+}
+
+/* Release 0.4.0 has no file `address`, so neither process knows that its address has changed. */
+static void test_copy_of_released_directory(void)
+{
+    begin(1);
+    crash(ORIGINAL);
+    myco_sim_disk_replace(myco_sim_disk(world.sim, ORIGINAL), "address", NULL);
+    copy_directory(ORIGINAL, COPY);
+    myco_sim_start(world.sim, ORIGINAL);
+    myco_sim_run_for(world.sim, 300);
+    start_and_wait(COPY, ORIGINAL);
+    ok(is_rejected(COPY) && is_running(ORIGINAL), "a copy that starts 300 ms later stops");
+    crash(COPY);
+    check_starts_are_rejected(ORIGINAL, "a copy from release 0.4.0");
     myco_sim_free(world.sim);
 }
 
@@ -191,14 +207,14 @@ static void test_moved_cluster(void)
     myco_sim_free(world.sim);
 }
 
-static void test_moved_single_node(unsigned seed)
+static void test_moved_single_node(unsigned seed, uint64_t within_ms)
 {
     begin(1);
     crash(ORIGINAL);
     copy_directory(ORIGINAL, COPY);
     world.seeds[COPY] = seed;
     myco_sim_start(world.sim, COPY);
-    ok(becomes_ready(COPY, 300), "a single node does not wait after its address has changed");
+    ok(becomes_ready(COPY, within_ms), "a single node with a new address waits only for its seeds");
     myco_sim_free(world.sim);
 }
 
@@ -208,13 +224,15 @@ int main(void)
     test_copy_of_running_node(2, COPY, "the only voter, without seeds");
     test_copy_of_running_node(1, ORIGINAL, "a single node");
     test_copy_that_reaches_only_a_member();
-    test_slow_members();
+    test_slow_members(1);
+    test_slow_members(2);
     test_isolated_copy(2, "told by a member");
     test_isolated_copy(1, "told by the original");
+    test_copy_of_released_directory();
     test_moved_directory(MYCO_SIM_KILL, 2000);
     test_moved_directory(MYCO_SIM_POWER_LOSS, 6000);
     test_moved_cluster();
-    test_moved_single_node(COPY);
-    test_moved_single_node(ORIGINAL);
+    test_moved_single_node(COPY, 300);
+    test_moved_single_node(ORIGINAL, 1500);
     return plan_done();
 }

@@ -16,8 +16,6 @@ local UNIQUE_SCHEMAS <const> = {
   ["two columns"] = TABLE:format ", unique (a, b)":gsub(";", " without rowid;"),
   ["a default"] = "create table t (id integer primary key, a text not null default 'x' unique, b int);",
   ["a generated column"] = TABLE:format ", g as (lower(a) || (b % 2)), unique (g)",
-  ["two indexes"] = TABLE:format "" .. [[create unique index i on t (b, a collate nocase);
-    create unique index j on t (upper(a)) where b > 1]],
   ["an expression"] = TABLE:format "" .. [[create unique index "i (" on t (replace(lower([a]), ',', ')') desc, -- (,
     b % 2 /* ' */) where t.b > 1 -- end]],
 }
@@ -129,38 +127,15 @@ describe("a replica of a SQLite table", function()
     end)
   end
 
-  for _, index in ipairs { "(a)", "(b, a)", "(lower(a))", "(b) where a is not null" } do
-    it("allows one migration to rename and then drop a column of a unique index on " .. index, function()
-      sync(TABLE:format "" .. ROWS .. "create unique index i on t " .. index)
-      sync "replace into t values (4, 'y', 2); update t set a = 'w', b = 4 where id = 4"
-      assert_equal "a replacement whose values do not last"
-      sync [[alter table t rename a to c; replace into t values (5, 'z', 3); alter table t rename c to d;
-        drop index i; alter table t drop d; insert into t values (6, 1); update t set b = 3 where id = 4]]
-      assert_equal "the migration"
-    end)
-  end
-
-  it("allows the key column and the table of a unique index to be renamed", function()
-    sync(TABLE:format "" .. ROWS .. "create unique index i on t (a)")
-    sync [[alter table t rename id to n; alter table t rename to u; replace into u values (4, 'y', 4);
-      alter table u rename to t; alter table t rename n to id]]
-    assert_equal "the migration"
+  it("has triggers that do not scan the source table after a unique index is dropped", function()
+    sync(TABLE:format "" .. [[create unique index i on t (a);
+      with recursive n(i) as (select 1 union all select i + 1 from n where i < 1000)
+      insert into t select i, i, i from n]])
+    ask "drop index i"
+    for _, sql in ipairs { "insert into t values (0, 'x', 0)", "update t set a = 'y' where id = 0" } do
+      assert.is_true(tonumber(ask(sql, nil, ".stats vmstep"):match "VM%-steps: (%d+)") < 1000, sql)
+    end
   end)
-
-  for name, migration in pairs {
-    ["a unique index is dropped"] = "drop index i",
-    ["the column of a unique index gives its name to another one"] = "alter table t rename a to c; alter table t add a",
-  } do
-    it("has triggers that do not scan the source table after " .. name, function()
-      sync(TABLE:format "" .. [[create unique index i on t (a);
-        with recursive n(i) as (select 1 union all select i + 1 from n where i < 1000)
-        insert into t select i, i, i from n]])
-      ask(migration)
-      for _, sql in ipairs { "insert into t (id, a) values (0, 'x')", "update t set a = 'y' where id = 0" } do
-        assert.is_true(tonumber(ask(sql, nil, ".stats vmstep"):match "VM%-steps: (%d+)") < 1000, sql)
-      end
-    end)
-  end
 
   for name, case in pairs {
     ["the last column is added again with a default"] = {

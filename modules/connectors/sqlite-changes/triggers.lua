@@ -46,7 +46,7 @@ local COLUMNS_SQL <const> = [[select c.name, c.type, c.dflt_value, c."notnull", 
 ---@field columns connectors.sqlite.captured_column[]
 ---@field indexes connectors.sqlite.unique_index[]
 ---@field installed table<string, string> The SQL of the table's triggers, by name.
----@field has_uncovered_index boolean? The installed triggers are not those of release 0.4.0 for all indexes.
+---@field has_uncovered_index boolean? REPLACE can delete rows that the installed triggers do not record.
 
 --- Returns the prefix of the names of a workflow's triggers and change tables, which no other workflow's names have.
 ---@param slot_name string
@@ -112,49 +112,29 @@ local function trigger_sql(slot, captured, op)
     table.concat(trigger_statements(captured, op), "; "))
 end
 
--- Returns the name of a key column in conflict_search().
-local function searched_key(captured, index, number)
-  return index.sql and "mycorrizal_k" .. number or sqlite_session.quote_name(captured.keys[number])
-end
-
--- Returns the end of a subquery for the row that conflicts in an index, unless that is the updated row. RENAME COLUMN
--- leaves the names that refer to a `select *` as they are. See unique_indexes.lua.
+-- Returns the end of a subquery for the row that conflicts in an index, unless that is the updated row.
 local function conflict_search(captured, op, index)
-  local from, condition = sqlite_session.quote_name(captured.name), index.condition
-  if index.sql then
-    from = ("(select %s, * from %s)"):format(join_key_columns(captured.keys, "N as mycorrizal_K"), from)
-    condition = index.hidden_condition
-  end
-  local is_updated_row <const> = join_key_columns(
-    captured.keys, index.sql and "mycorrizal_K is old.NC" or "N is old.NC", " and ", captured.binary_keys)
-  return (" from %s where %s%s)"):format(
-    from, condition, op == "update" and (" and not (%s)"):format(is_updated_row) or "")
-end
-
--- Returns a column of sqlite_master, and its value while the index can serve the search.
-local function identify_index(index)
-  return index.sql and "sql" or "name", sqlite_session.quote_text(index.sql or index.name)
+  local is_updated_row <const> = join_key_columns(captured.keys, "N is old.NC", " and ", captured.binary_keys)
+  return (" from %s where %s%s)"):format(sqlite_session.quote_name(captured.name), index.condition,
+    op == "update" and (" and not (%s)"):format(is_updated_row) or "")
 end
 
 -- Returns a CASE branch that searches only while the index exists. Without the index, each write would scan the table.
 local function conflict_branch(captured, op, index)
-  return ("exists (select 1 from sqlite_master where %s = %s)"):format(identify_index(index))
-    .. " then exists (select 1" .. conflict_search(captured, op, index)
+  return ("exists (select 1 from sqlite_master where name = %s) then exists (select 1%s"):format(
+    sqlite_session.quote_text(index.name), conflict_search(captured, op, index))
 end
 
 -- Records the row that conflicts in an index. It is read as a delete if the statement then replaces it. The lookup by
 -- rowid usually avoids the scan of the schema.
 local function conflict_statements(captured, op, index)
   local values <const> = {}
-  for i in ipairs(captured.keys) do
-    values[i] = "(select +" .. searched_key(captured, index, i) .. conflict_search(captured, op, index)
+  for i, key in ipairs(captured.keys) do
+    values[i] = "(select +" .. sqlite_session.quote_name(key) .. conflict_search(captured, op, index)
   end
-  local is_found = "exists (select 1" .. conflict_search(captured, op, index)
-  if index.name then
-    local column <const>, value <const> = identify_index(index)
-    is_found = ("case when (select %s from sqlite_master where rowid = %d) = %s or %s end"):format(
-      column, index.schema_row, value, conflict_branch(captured, op, index))
-  end
+  local is_found <const> = not index.name and "exists (select 1" .. conflict_search(captured, op, index)
+    or ("case when (select name from sqlite_master where rowid = %d) = %s or %s end"):format(
+      index.schema_row, sqlite_session.quote_text(index.name), conflict_branch(captured, op, index))
   local row <const> = ("%s from %s where %s"):format(
     table.concat(values, ", "), unique_indexes.fallback_row(captured.columns, index.condition), is_found)
   local change_table <const>, key_columns <const> = captured.change_table, join_key_columns(captured.keys, "K")
@@ -231,9 +211,8 @@ function M.inspect_table(session, slot, name)
   captured.has_digests = installed[digest_name(slot, name)] == digest_table_sql(captured)
   for _, op in ipairs(CONFLICT_OPERATIONS) do
     for _, index in ipairs(captured.indexes) do
-      local released_branch <const> = conflict_branch(captured, op, { name = index.name, condition = index.condition })
       captured.has_uncovered_index = captured.has_uncovered_index
-        or not contains(installed[trigger_name(slot, name, "before_" .. op)], released_branch)
+        or not contains(installed[trigger_name(slot, name, "before_" .. op)], conflict_branch(captured, op, index))
     end
   end
   local is_installed = installed[M.name_prefix(slot) .. name] ~= nil

@@ -11,8 +11,6 @@ local quote_name <const>, quote_text <const> = sqlite_session.quote_name, sqlite
 ---@field name string? The hidden rowid and the primary key have none.
 ---@field schema_row integer? Its rowid in sqlite_schema, which VACUUM can change.
 ---@field condition string
----@field sql string? Its CREATE INDEX statement, if it has one and the triggers can hide its columns from a rename.
----@field hidden_condition string? With `sql`: the condition, with the values of `new` hidden.
 
 local TERMS_SQL <const> = [[select i.name, t.seqno, t.name, t.coll, s.sql,
     (select sql from sqlite_schema where type = 'table' and name = %s collate nocase), s.rowid
@@ -102,21 +100,6 @@ local function new_result(columns, expression, table_sql)
   return ("(select %s from (select %s))"):format(expression, table.concat(fields, ", "))
 end
 
--- Hides the column names in an expression from RENAME COLUMN, which does not resolve a CTE that reads an outer CTE.
--- They then still match fallback_row() when a renamed column is dropped. The rename suspends the search for conflicts,
--- but like any change of the schema, it causes a comparison with the digests. The CTE selects from a table, so that
--- SQLite flattens it. A SQLite that did resolve it would reject the drop, and miss no conflict.
-local function hide_from_rename(expression)
-  return ("(with mycorrizal_unread as (select 1) select (with v as (select %s from sqlite_master where 1 or exists "
-    .. "(select 1 from mycorrizal_unread)) select * from v))"):format(expression)
-end
-
--- A rowid or a qualified name cannot be resolved in the subquery that hides the table's columns.
-local function can_hide(sql)
-  local words <const> = (" %s "):format(sql:lower())
-  return not (select(2, mask(sql)):find "%.%s*[^%d%s]" or words:find "%Wrowid%W" or words:find "%Woid%W")
-end
-
 --- Returns the FROM item of a query that encloses a condition. SQLite refuses to drop a column if a trigger then has an
 --- unresolved name. With this item, the condition's names for a dropped column resolve to null instead.
 ---@param columns connectors.sqlite.captured_column[]
@@ -168,20 +151,12 @@ function M.list(session, name, columns)
     if number == 1 then
       local partial
       if row[5] then expressions, partial = parse_index(row[5]) end
-      local condition <const> = ("(%s)"):format(partial or "1")
-      indexes[#indexes + 1] = {
-        name = row[1], schema_row = row[7], condition = condition, hidden_condition = condition,
-        sql = row[5] and can_hide(row[5]) and row[5] or nil,
-      }
+      indexes[#indexes + 1] = { name = row[1], schema_row = row[7], condition = ("(%s)"):format(partial or "1") }
     end
     local term <const> = column and quote_name(column.name) or expressions[number]
     local value <const> = column and not column.is_generated and new_value(column) or new_result(columns, term, row[6])
     local index <const> = indexes[#indexes]
-    local function extend(condition, new)
-      return ("%s and (%s) = %s collate %s"):format(condition, term, new, quote_name(row[4]))
-    end
-    index.condition = extend(index.condition, value)
-    index.hidden_condition = extend(index.hidden_condition, hide_from_rename(value))
+    index.condition = ("%s and (%s) = %s collate %s"):format(index.condition, term, value, quote_name(row[4]))
   end
   return indexes
 end

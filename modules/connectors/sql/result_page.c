@@ -48,7 +48,7 @@ void page_decode_json(uint8_t *text, struct rec_cell *cell)
     switch (text[0]) {
     case '"':
         cell->offset++, cell->size -= 2;
-        cell->flags |= REC_ESCAPED | REC_JSON_VALUE;
+        cell->flags |= REC_ESCAPED;
         return;
     case '[': cell->type = REC_LIST; return;
     case 't': cell->type = REC_TRUE; return;

@@ -39,8 +39,7 @@ enum {
     REC_UNTYPED = 8,     /* From a text-only format; may be read as a number or date. */
     REC_EXACT = 16,      /* The number is from a decimal column, not from a floating-point one. */
     REC_UNRELIABLE = 32, /* In a delete (CDC): the deleted row may have had another value. */
-    REC_SQL_COLUMN = 64, /* Expressions treat it as SQL does. Such a string is a padded char(n). */
-    REC_JSON_VALUE = 128 /* The string is the value of a JSON column, so its quotes belong to it. */
+    REC_SQL_COLUMN = 64  /* Expressions treat it as SQL does. Such a string is a padded char(n). */
 };
 
 struct rec_cell {

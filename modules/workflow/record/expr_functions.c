@@ -53,7 +53,7 @@ static inline struct rec_cell substring(struct rec_cell text, size_t from, size_
 {
     text.offset += (uint32_t)from;
     text.size = (uint32_t)size;
-    text.flags = (text.flags & (uint8_t)~REC_JSON_VALUE) | REC_DIRTY;
+    text.flags |= REC_DIRTY;
     return text;
 }
 

@@ -131,7 +131,6 @@ static inline bool eval_text_before(const struct rec_node *node, const struct re
     if (!rec_is_plain_text(field)) return false;
     uint32_t prefix_size = size_before_separator(batch, field, separator);
     *value = *field;
-    value->flags &= (uint8_t)~REC_JSON_VALUE;
     value->size = prefix_size;
     return true;
 }
@@ -144,7 +143,6 @@ static inline bool eval_text_after(const struct rec_node *node, const struct rec
     uint32_t prefix_size = size_before_separator(batch, field, separator),
              from = prefix_size < field->size ? prefix_size + 1 : 0;
     *value = *field;
-    value->flags &= (uint8_t)~REC_JSON_VALUE;
     value->offset += from;
     value->size -= from;
     return true;

@@ -93,7 +93,7 @@ static bool cast_to_text(struct rec_batch *batch, struct rec_cell *value)
         return false;
     if (value->type != REC_STRING || value->flags & REC_UNTYPED)
         *value = rec_cell_as_text(batch, *value);
-    value->flags &= (uint8_t) ~(REC_UNTYPED | REC_JSON_VALUE);
+    value->flags &= (uint8_t)~REC_UNTYPED;
     return true;
 }
 

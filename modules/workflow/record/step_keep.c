@@ -4,6 +4,8 @@
 #include "record/field_ref.h"
 #include "record/option.h"
 
+enum { CELL_SELECTED = 128 }; /* Marks cells to keep in a row whose cells may lack field IDs. */
+
 struct keep_step {
     struct rec_step step;
     uint64_t selected[REC_NAMES_MAX / 64]; /* A bitmap of field IDs. */
@@ -16,13 +18,13 @@ static bool is_field_selected(const struct keep_step *keep, uint16_t id)
     return id != REC_NO_ID && keep->selected[id / 64] >> (id % 64) & 1;
 }
 
-/* Sets the field IDs of the cells to keep in a REC_SHAPE_UNKNOWN row, which may lack them. */
+/* Flags the cells to keep in a REC_SHAPE_UNKNOWN row, whose cells may lack field IDs. */
 static void mark_selected(
     const struct keep_step *keep, struct rec_batch *batch, struct rec_row *row)
 {
     for (size_t i = 0; i < keep->field_count; i++) {
         int index = rec_find_field(batch, row, keep->field_ids[i]);
-        if (index >= 0) batch->cells[row->first_cell + (uint32_t)index].id = keep->field_ids[i];
+        if (index >= 0) batch->cells[row->first_cell + (uint32_t)index].flags |= CELL_SELECTED;
     }
 }
 
@@ -31,7 +33,9 @@ static void project_row(const struct keep_step *keep, struct rec_batch *batch, s
     if (row->shape_id == REC_SHAPE_UNKNOWN) mark_selected(keep, batch, row);
     for (int i = 0; i < row->cell_count; i++) {
         struct rec_cell *cell = &batch->cells[row->first_cell + (uint32_t)i];
-        if (!is_field_selected(keep, cell->id)) rec_remove_field(batch, row, i);
+        if (!is_field_selected(keep, cell->id) && !(cell->flags & CELL_SELECTED))
+            rec_remove_field(batch, row, i);
+        cell->flags &= (uint8_t)~CELL_SELECTED;
     }
 }
 

@@ -23,7 +23,6 @@ const char *rec_extra_type_name(const struct rec_batch *batch, const struct rec_
     switch (cell->type) {
     case REC_INTEGER:
     case REC_DECIMAL: return cell->flags & REC_EXACT ? type_names[REC_DECIMAL] : NULL;
-    case REC_STRING: return cell->flags & REC_JSON_VALUE ? type_names[REC_MAP] : NULL;
     case REC_MAP: /* A JSON column's null is a map with the text `null`. */
         return batch->data[cell->offset] == 'n' ? type_names[REC_MAP] : NULL;
     default: return type_names[cell->type];
@@ -91,9 +90,7 @@ void rec_restore_type(struct rec_batch *batch, struct rec_row *row, struct myco_
         return;
     }
     struct rec_cell *cell = &batch->cells[row->first_cell + (uint32_t)index];
-    if (cell->type == REC_STRING && type == REC_MAP)
-        cell->flags |= REC_JSON_VALUE;
-    else if (cell->type == REC_STRING)
+    if (cell->type == REC_STRING)
         restore_string(batch, cell, type);
     else if (type == REC_DECIMAL && (cell->type == REC_INTEGER || cell->type == REC_DECIMAL))
         cell->flags |= REC_EXACT;

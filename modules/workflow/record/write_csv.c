@@ -67,16 +67,6 @@ static void put_text(const struct csv_writer *csv, struct myco_buf *out, struct 
         myco_buf_bytes(out, bytes, text.size);
 }
 
-static void put_json_string(
-    const struct csv_writer *csv, struct myco_buf *out, struct myco_slice text)
-{
-    struct myco_buf json = {0};
-    rec_json_quote(&json, text);
-    put_text(csv, out, myco_buf_unchecked_slice(&json));
-    out->failed |= json.failed;
-    myco_buf_free(&json);
-}
-
 static void put_value(const struct csv_writer *csv, struct myco_buf *out,
     const struct rec_batch *batch, struct rec_cell value)
 {
@@ -93,9 +83,6 @@ static void put_value(const struct csv_writer *csv, struct myco_buf *out,
             rec_write_base64(out, text);
         else
             put_quoted(out, text, false);
-        break;
-    case REC_STRING:
-        (value.flags & REC_JSON_VALUE ? put_json_string : put_text)(csv, out, text);
         break;
     default: put_text(csv, out, text);
     }

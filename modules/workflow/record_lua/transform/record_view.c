@@ -99,7 +99,7 @@ void myco__view_push_field(lua_State *L, struct record_view *view, int tables, i
 /* Returns whether a cell has a type or digits that its Lua value does not show. */
 static inline bool has_hidden_details(const struct rec_cell *cell)
 {
-    return cell->flags & (REC_UNTYPED | REC_EXACT | REC_JSON_VALUE) || cell->type > REC_STRING ||
+    return cell->flags & (REC_UNTYPED | REC_EXACT) || cell->type > REC_STRING ||
            cell->type == REC_DECIMAL || (cell->type == REC_INTEGER && cell->size >= 19);
 }
 

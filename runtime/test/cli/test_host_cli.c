@@ -53,6 +53,27 @@ int myco_wait_ready(struct myco *node, unsigned timeout_ms, struct myco_err *err
                : myco_err(err, MYCO_ETIMEDOUT, "not yet");
 }
 
+int myco_wait_ready_async(struct myco *node, unsigned timeout_ms, myco_result_cb cb, void *data)
+{
+    (void)node, (void)timeout_ms;
+    cb(&(struct myco_result){0}, data);
+    return 0;
+}
+
+/* The fake node has no modules, and so no events. */
+int myco_watch_events(struct myco *node, uint64_t from, myco_event_cb cb, void *data,
+    struct myco_event_watch **watch, struct myco_err *err)
+{
+    (void)node, (void)from, (void)cb, (void)data, (void)err;
+    *watch = NULL;
+    return 0;
+}
+
+void myco_unwatch_events(struct myco_event_watch *watch, void (*done)(void *data), void *data)
+{
+    (void)watch, (void)done, (void)data;
+}
+
 void node_close_with_watchdog(struct myco *node, void (*on_hung)(void))
 {
     (void)on_hung;

@@ -209,7 +209,9 @@ static S3Status on_properties(const S3ResponseProperties *properties, void *data
     task->has_etag = properties->eTag != NULL;
     const char *type = properties->contentType != NULL ? properties->contentType : "";
     task->is_text = strstr(type, "text/") != NULL || strstr(type, "json") != NULL;
-    task->is_web_page = strstr(type, "html") != NULL;
+    /* Some stores declare the empty response to a delete as HTML. */
+    task->is_web_page =
+        strstr(type, "html") != NULL && (task->operation != DEL || properties->contentLength > 0);
     task->is_confirmed = task->operation == PUT && task->has_etag && !task->is_web_page;
     for (int i = 0; task->operation == HEAD_AFTER_PUT && i < properties->metaDataCount; i++)
         task->is_confirmed |= strcmp(properties->metaData[i].value, task->mark) == 0;

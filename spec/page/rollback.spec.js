@@ -127,6 +127,8 @@ test("the keyboard focus stays in the editor when the button that has it is disa
   await shows("Version 2", source("second"));
   assert.ok(await hasFocus(), "after the new version");
   await text.fill(source("third"));
+  for (const name of ["Undo", "Redo"]) await page.getByRole("button", { name, exact: true }).press("Enter");
+  assert.equal(await page.evaluate(() => document.activeElement.tagName), "MAIN", "no other button gets the focus");
   await page.getByRole("button", { name: "Discard draft" }).press("Enter");
   assert.ok(await hasFocus(), "after the draft is discarded");
   await page.locator(".toast button").press("Enter");

@@ -1,6 +1,6 @@
 // A workflow: its picture, its text and its form are three views of one draft, always in step.
 
-import { h, fill, isNarrow, keepPlace } from "../dom.js";
+import { h, fill, isNarrow } from "../dom.js";
 import { flowsWith } from "../flows.js";
 import { button, choose as chooser, failure, notAllowed, state, withCode } from "../parts/controls.js";
 import { attempt, copy, dialog, toast } from "../parts/dialog.js";
@@ -294,7 +294,7 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
       );
     }
     titled = said; // numbers change all the time, and who presses a button means the one that is there
-    const restoreFocus = keepPlace(place); // A button loses the focus when it is hidden or disabled.
+    const focused = document.activeElement;
     discard.hidden = !draft.isChanged || (draft.isNew && !draft.plan.steps.length);
     undo.disabled = !draft.before.length;
     redo.disabled = !draft.undone.length;
@@ -302,7 +302,8 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
     pause.textContent = flow?.state === "paused" ? "Resume" : "Pause";
     send.hidden = !mayChange;
     if (send.dataset.held == null) send.disabled = !draft.plan.steps.length || !draft.isChanged;
-    restoreFocus();
+    // The next button must not get the focus, because it may discard the draft.
+    if (focused?.matches(":disabled, [hidden]")) document.querySelector("main")?.focus({ preventScroll: true });
   }
 
   // ── In step ──

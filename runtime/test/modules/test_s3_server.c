@@ -143,6 +143,9 @@ int main(void)
         skip("no S3 server: scripts/s3-server run COMMAND starts one");
         return plan_done();
     }
+    /* Without an endpoint, the driver would contact AWS. */
+    if (getenv("S3_TLS_ENDPOINT") == NULL)
+        bail_out("set S3_TLS_ENDPOINT, or use scripts/s3-server");
     struct object_world world;
     struct myco_http *http, *other;
     struct myco_err err;

@@ -29,6 +29,7 @@
 #define FORGET_CHECK_INTERVAL_MS 60000
 #define LEAVE_REPEATS            2
 #define WARN_EVERY_MS            10000 /* Between warnings about rejected datagrams. */
+#define AGE_TIE_MS               1000  /* How much a datagram's delay can falsify an age. */
 
 static uint64_t next_due_ms(const struct myco_swim *swim)
 {
@@ -196,9 +197,9 @@ static void receive_from_duplicate(struct myco_swim *swim, const struct myco__sw
     while (myco__decode_message(&reader, &message)) {
         has_sync_request |= message.type == MYCO__SYNC && (message.flags & MYCO__SYNC_REQUEST);
         if (!myco__is_duplicate_of(&swim->self.pub, &message.record)) continue;
-        /* The receiver of a request decides. A reply shows that its sender has not stopped. */
-        myco__report_duplicate_id(swim, header->generation,
-            !has_sync_request || message.record.age_ms > myco_swim_uptime_ms(swim));
+        /* The older process stays. A reply wins a tie, because its sender has decided to stay. */
+        uint64_t age_ms = (uint64_t)message.record.age_ms + (has_sync_request ? 0 : AGE_TIE_MS);
+        myco__report_duplicate_id(swim, header->generation, age_ms > myco_swim_uptime_ms(swim));
         is_duplicate = true;
     }
     if (!has_sync_request || !is_duplicate) return;

@@ -41,8 +41,8 @@ struct myco_swim_events {
     void (*on_member)(
         const struct myco_member *current, const struct myco_member *previous, void *data);
     /* Reports that another process has this node's ID (the data directory was copied or opened
-     * twice). It `has_precedence` unless it has requested a sync directly, with an equal
-     * generation, and started later. Precedence is reported once per generation. May be NULL. */
+     * twice). It `has_precedence` unless the two have met directly with equal generations, and it
+     * started later. Precedence is reported once per generation. May be NULL. */
     void (*on_duplicate_id)(uint64_t generation, bool has_precedence, void *data);
     /* Sends up to MYCO_SWIM_TCP_SIZE_MAX bytes over TCP, to the peer's myco_swim_receive_tcp().
      * Returns false if there is no connection, or the peer does not support this. May be NULL. */

@@ -116,7 +116,7 @@ void core_join_try(void *data)
         return;
     if (myco_raft_log_is_leader(core->log) && !myco_raft_log_can_grant_leases(core->log)) return;
     if (!core->member->own_cluster.id) return; /* The cluster must be bootstrapped first. */
-    if (myco_swim_is_checking_copy(core->swim)) return; /* The only voter needs no gossip to join. */
+    if (myco_swim_is_checking_copy(core->swim)) return; /* An only voter could join meanwhile. */
     if (core_is_client_node(core)) {
         if (core_client_node_may_join(core)) submit_join(core, on_joined);
         return;

@@ -178,6 +178,26 @@ static void test_copy_of_released_directory(void)
     myco_sim_free(world.sim);
 }
 
+/* The original's request waits in the copy's socket, and so has an outdated age. */
+static void test_stalled_copy(void)
+{
+    begin(1);
+    crash(ORIGINAL);
+    myco_sim_disk_replace(myco_sim_disk(world.sim, ORIGINAL), "address", NULL);
+    copy_directory(ORIGINAL, COPY);
+    myco_sim_cut_both_ways(world.sim, ORIGINAL, COPY);
+    world.seeds[ORIGINAL] = world.seeds[COPY] = COPY;
+    myco_sim_start(world.sim, ORIGINAL);
+    myco_sim_run_for(world.sim, 1300);
+    myco_sim_start(world.sim, COPY);
+    myco_sim_run_for(world.sim, 500);
+    myco_sim_pause(world.sim, COPY, 5000);
+    myco_sim_repair_all_links(world.sim);
+    myco_sim_run_for(world.sim, 15000);
+    ok(is_rejected(COPY) && is_running(ORIGINAL), "a stalled copy does not stop the original");
+    myco_sim_free(world.sim);
+}
+
 static void test_moved_directory(enum myco_sim_crash_kind crash_kind, uint64_t within_ms)
 {
     begin(3);
@@ -229,6 +249,7 @@ int main(void)
     test_isolated_copy(2, "told by a member");
     test_isolated_copy(1, "told by the original");
     test_copy_of_released_directory();
+    test_stalled_copy();
     test_moved_directory(MYCO_SIM_KILL, 2000);
     test_moved_directory(MYCO_SIM_POWER_LOSS, 6000);
     test_moved_cluster();

@@ -40,6 +40,14 @@ describe("the REPL", function()
     return helper.run_program({ "cat", ("/proc/%d/stat"):format(pid) }).out:find("%) " .. state .. " ")
   end
 
+  -- Counts the shell's prompts, because dash does not always report a stopped job.
+  local function suspend(pid, round)
+    terminal:press("C-z")
+    helper.wait_until("the stop", 30, function()
+      return select(2, terminal:screen():gsub("shell>", "")) == round + 1 and is_in_state(pid, "T")
+    end)
+  end
+
   it("restores the terminal after a signal, and does not pass the signal to other processes", function()
     for signal, status in pairs { sigterm = 143, sighup = 129 } do
       if terminal then terminal:close() end
@@ -57,10 +65,7 @@ describe("the REPL", function()
     for round = 1, 2 do
       terminal:type(round .. "000 + ")
       terminal:await(round .. "000 +")
-      terminal:press("C-z")
-      helper.wait_until("the stop", 30, function()
-        return select(2, terminal:screen():gsub("Stopped", "")) == round and is_in_state(pid, "T")
-      end)
+      suspend(pid, round)
       terminal:type_line(("echo round %d $(stty -a | grep -o '.icanon'); fg"):format(round))
       terminal:await(("round %d icanon\n"):format(round))
       helper.wait_until("editing mode", 30, function()
@@ -74,9 +79,7 @@ describe("the REPL", function()
 
   it("leaves the shell's terminal mode unchanged if it is ended while it is stopped", function()
     local pid <const> = begin_in_script()
-    terminal:press("C-z")
-    terminal:await("Stopped")
-    helper.wait_until("the stop", 30, function() return is_in_state(pid, "T") end)
+    suspend(pid, 1)
     terminal:type_line(("stty -echoe; kill %d; kill -CONT %d"):format(pid, pid))
     helper.wait_until("the end", 30, function() return is_in_state(pid, "Z") end)
     terminal:type_line("echo mode $(stty -a | grep -o '.echoe') is set")

@@ -50,15 +50,16 @@ static void on_signal(int number)
     int saved_errno = errno, i = 0;
     struct sigaction own_action;
     bool was_restored = is_restored; /* A stopped process is inside this handler. */
+    bool owns_terminal = !was_restored || tcgetpgrp(STDIN_FILENO) == getpgrp();
     while (signals[i] != number) i++;
     void (*on_background_write)(int) = signal(SIGTTOU, SIG_IGN);
-    if (!was_restored) switch_mode(&normal_mode);
+    if (owns_terminal) switch_mode(&normal_mode);
     is_restored = true;
     signal(SIGTTOU, on_background_write);
     sigaction(number, &previous_actions[i], &own_action);
     raise(number);
     sigaction(number, &own_action, NULL);
-    if (!was_restored) switch_mode(&changed_mode);
+    if (owns_terminal) switch_mode(&changed_mode);
     is_restored = was_restored;
     errno = saved_errno;
 }

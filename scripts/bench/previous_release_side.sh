@@ -77,7 +77,8 @@ whole_run() {
 per_operation() {
   "${@:2}" >"$TMPDIR/rates"
   count_cpu
-  sed -En "s|$1.*|\1|p" "$TMPDIR/rates" | awk -v cpu="$cpu_seconds" '{ sum += $1 } END { print "per operation\t" cpu / sum }'
+  sed -En "s|$1.*|\1|p" "$TMPDIR/rates" |
+    awk -v cpu="$cpu_seconds" '{ sum += $1 } END { if (!sum) exit 1; print "per operation\t" cpu / sum }'
 }
 
 # in_cluster 1|3 COMMAND...: runs a command that is itself the first node.

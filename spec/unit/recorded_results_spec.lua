@@ -80,7 +80,8 @@ describe("scripts/test --all", function()
       list = function(groups)
         local jobs = {}
         for i, group in ipairs(groups) do
-          jobs[i] = { name = "job" .. i, section = "s", group = group, command = ". build/" .. group.name, timeout = 600 }
+          jobs[i] = { name = "job" .. i, section = "s", group = group, command = ". build/" .. group.name }
+          jobs[i].timeout = 600
         end
         return jobs
       end }]])

@@ -135,7 +135,8 @@ static void misleading(struct conformance *run, struct proxy *proxy)
     is_int(conformance_del(run, &answer, "k"), MYCO_EUNAVAILABLE,
         "a web page does not confirm a delete");
     proxy->script = SCRIPT("204 No Content\r\nContent-Type: text/html|");
-    is_int(conformance_del(run, &answer, "k"), 0, "an empty response of any type confirms a delete");
+    is_int(
+        conformance_del(run, &answer, "k"), 0, "an empty response of any type confirms a delete");
     proxy->script = NULL;
     conformance_reset(&answer);
 }

@@ -210,10 +210,16 @@ static void add_plan(
     for (; index > 0 && backup->plans[index - 1].retain_ms > plan.retain_ms; index--)
         backup->plans[index] = backup->plans[index - 1];
     backup->plans[index] = plan;
+    /* The scan keeps its position. If it started again, busy septa could starve later ones. */
+    struct backup_batch *batch = &backup->batch;
+    batch->plan_index += index < batch->plan_index || (index == batch->plan_index && batch->septum);
 }
 
 static void remove_plan(struct core_backup *backup, struct backup_plan *plan)
 {
+    struct backup_batch *batch = &backup->batch;
+    if (plan->septum == batch->septum) batch->septum = 0;
+    batch->plan_index -= plan < backup->plans + batch->plan_index;
     size_t later_count = (size_t)(backup->plans + --backup->upload_plan_count - plan);
     myco_zone_free(plan->zone);
     memmove(plan, plan + 1, later_count * sizeof *plan);
@@ -231,7 +237,8 @@ static bool replace_some_stale_plans(struct core_backup *backup)
             continue;
         if (MYCO_AT_LIMIT(UPLOAD_PLANS_PER_STEP, evaluated_count++)) return true;
         struct backup_plan *old_plan = backup_find_upload_plan(backup, septum->id);
-        bool is_due = old_plan && backup_plan_is_due(backup, old_plan);
+        bool is_due = old_plan &&
+                      (backup_plan_is_due(backup, old_plan) || backup->batch.septum == septum->id);
         if (old_plan) remove_plan(backup, old_plan);
         add_plan(backup, septum, is_due);
         myco_map_del(&backup->changed_septa, septum->id);
@@ -254,7 +261,6 @@ void backup_plans_rebuild(struct core_backup *backup)
             remove_plan(backup, &backup->plans[i]);
     backup->plans = myco_realloc(backup->plans, (state->septum_count + 1) * sizeof *backup->plans);
     backup->are_plans_stale = replace_some_stale_plans(backup);
-    backup_batch_free(backup); /* The batch's position refers to the old plans. */
     backup->maintenance->is_retention_set = false;
     MYCO_MAP_EACH (struct backup_shard_state, uploaded, &backup->uploads->shard_states) {
         if (uploaded->rewrite != BACKUP_REWRITE_REQUIRED) continue;

@@ -1,6 +1,7 @@
 # The cost and the repair of backups, on whole cores in the simulator.
 if(TARGET myco_node)
   myco_test(backup_cost LAYERS node)
+  myco_test(backup_fairness LAYERS node)
   myco_test(backup_lost_key LAYERS node)
   myco_test(backup_moves LAYERS node)
   myco_test(backup_parts LAYERS node)

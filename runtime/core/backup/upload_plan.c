@@ -197,24 +197,6 @@ void backup_plans_free(struct core_backup *backup)
     backup->upload_plan_count = 0;
 }
 
-/* Inserts a new plan in order. Septa with the same retention are adjacent, to share objects. */
-static void add_plan(
-    struct core_backup *backup, const struct myco_septum_record *septum, bool is_due)
-{
-    struct backup_plan plan;
-    evaluate_persistence_policy(backup, septum, &plan);
-    backup_plan_reschedule(backup, &plan);
-    plan.is_expedited = is_due;
-    backup->has_policy_failed |= plan.must_keep_history;
-    uint32_t index = backup->upload_plan_count++;
-    for (; index > 0 && backup->plans[index - 1].retain_ms > plan.retain_ms; index--)
-        backup->plans[index] = backup->plans[index - 1];
-    backup->plans[index] = plan;
-    /* The scan keeps its position. If it started again, busy septa could starve later ones. */
-    struct backup_batch *batch = &backup->batch;
-    batch->plan_index += index < batch->plan_index || (index == batch->plan_index && batch->septum);
-}
-
 static void remove_plan(struct core_backup *backup, struct backup_plan *plan)
 {
     struct backup_batch *batch = &backup->batch;
@@ -223,6 +205,30 @@ static void remove_plan(struct core_backup *backup, struct backup_plan *plan)
     size_t later_count = (size_t)(backup->plans + --backup->upload_plan_count - plan);
     myco_zone_free(plan->zone);
     memmove(plan, plan + 1, later_count * sizeof *plan);
+}
+
+/* Adds or replaces a septum's plan. Septa with the same retention are adjacent, to share objects.
+ * The upload scan keeps its position. If it started again, a busy septum could starve the others. */
+static void set_plan(struct core_backup *backup, const struct myco_septum_record *septum)
+{
+    struct backup_batch *batch = &backup->batch;
+    struct backup_plan plan, *old_plan = backup_find_upload_plan(backup, septum->id);
+    evaluate_persistence_policy(backup, septum, &plan);
+    backup_plan_reschedule(backup, &plan);
+    plan.is_expedited =
+        old_plan && (backup_plan_is_due(backup, old_plan) || batch->septum == septum->id);
+    backup->has_policy_failed |= plan.must_keep_history;
+    if (old_plan && old_plan->retain_ms == plan.retain_ms) {
+        myco_zone_free(old_plan->zone);
+        *old_plan = plan;
+        return;
+    }
+    if (old_plan) remove_plan(backup, old_plan);
+    uint32_t index = backup->upload_plan_count++;
+    for (; index > 0 && backup->plans[index - 1].retain_ms > plan.retain_ms; index--)
+        backup->plans[index] = backup->plans[index - 1];
+    backup->plans[index] = plan;
+    batch->plan_index += index < batch->plan_index || (index == batch->plan_index && batch->septum);
 }
 
 /* Returns whether stale plans remain. Those stay in use until they are replaced. */
@@ -236,11 +242,7 @@ static bool replace_some_stale_plans(struct core_backup *backup)
             !myco_map_get(&backup->changed_septa, septum->id))
             continue;
         if (MYCO_AT_LIMIT(UPLOAD_PLANS_PER_STEP, evaluated_count++)) return true;
-        struct backup_plan *old_plan = backup_find_upload_plan(backup, septum->id);
-        bool is_due = old_plan &&
-                      (backup_plan_is_due(backup, old_plan) || backup->batch.septum == septum->id);
-        if (old_plan) remove_plan(backup, old_plan);
-        add_plan(backup, septum, is_due);
+        set_plan(backup, septum);
         myco_map_del(&backup->changed_septa, septum->id);
     }
     myco_map_free(&backup->changed_septa);

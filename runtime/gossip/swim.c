@@ -188,8 +188,9 @@ static bool is_well_formed_datagram(struct myco_reader reader)
 
 /* Handles a datagram from a process that runs on a copy of this node's data directory: it has this
  * node's ID, and the same or an older generation. If it requests a sync, reply with this node's
- * record and address, as no other node may be there to tell it that it is a duplicate. */
-static void receive_from_duplicate(struct myco_swim *swim, const struct myco__swim_path *from,
+ * record and address, as no other node may be there to tell it that it is a duplicate. Returns
+ * false if the datagram may be this node's own. */
+static bool receive_from_duplicate(struct myco_swim *swim, const struct myco__swim_path *from,
     const struct myco__swim_header *header, struct myco_reader reader)
 {
     struct myco__swim_message message;
@@ -202,10 +203,11 @@ static void receive_from_duplicate(struct myco_swim *swim, const struct myco__sw
         myco__report_duplicate_id(swim, header->generation, age_ms > myco_swim_uptime_ms(swim));
         is_duplicate = true;
     }
-    if (!has_sync_request || !is_duplicate) return;
+    if (!has_sync_request || !is_duplicate) return is_duplicate;
     myco__begin_datagram(swim);
     myco__encode_member(swim, &swim->self, true);
     myco__send_via_udp_or_tcp(swim, from);
+    return true;
 }
 
 /* Handles a datagram with this node's ID. Either the node sent it to itself, and that seed address
@@ -214,14 +216,11 @@ static void handle_datagram_from_own_id(struct myco_swim *swim, const struct myc
     const struct myco__swim_header *header, struct myco_reader reader)
 {
     struct myco__member_update claim = {.id = header->id, .generation = header->generation};
-    for (unsigned i = 0; i < swim->seed_count; i++) {
-        if (header->generation == swim->self.pub.generation && !from->tcp_peer)
-            swim->seeds[i].is_self |= myco_addr_equal(&swim->seeds[i].addr, &from->addr);
-    }
     if (header->generation > swim->self.pub.generation) {
         myco__members_merge(swim, &claim, header->id, false);
-    } else {
-        receive_from_duplicate(swim, from, header, reader);
+    } else if (!receive_from_duplicate(swim, from, header, reader) && !from->tcp_peer) {
+        for (unsigned i = 0; i < swim->seed_count; i++)
+            swim->seeds[i].is_self |= myco_addr_equal(&swim->seeds[i].addr, &from->addr);
     }
 }
 

@@ -178,23 +178,27 @@ static void test_copy_of_released_directory(void)
     myco_sim_free(world.sim);
 }
 
-/* The original's request waits in the copy's socket, and so has an outdated age. */
-static void test_stalled_copy(void)
+/* The original's request or reply waits in the copy's socket, and so has an outdated age. */
+static void test_stalled_copy(unsigned seed)
 {
     begin(1);
     crash(ORIGINAL);
     myco_sim_disk_replace(myco_sim_disk(world.sim, ORIGINAL), "address", NULL);
     copy_directory(ORIGINAL, COPY);
     myco_sim_cut_both_ways(world.sim, ORIGINAL, COPY);
-    world.seeds[ORIGINAL] = world.seeds[COPY] = COPY;
+    world.seeds[ORIGINAL] = world.seeds[COPY] = seed;
     myco_sim_start(world.sim, ORIGINAL);
     myco_sim_run_for(world.sim, 1300);
     myco_sim_start(world.sim, COPY);
-    myco_sim_run_for(world.sim, 500);
-    myco_sim_pause(world.sim, COPY, 5000);
+    myco_sim_run_for(world.sim, 5000);
     myco_sim_repair_all_links(world.sim);
+    if (seed == ORIGINAL) { /* The copy sends a request, and stalls before the reply. */
+        myco_sim_pause(world.sim, ORIGINAL, 1100);
+        myco_sim_run_for(world.sim, 1050);
+    }
+    myco_sim_pause(world.sim, COPY, 5000);
     myco_sim_run_for(world.sim, 15000);
-    ok(is_rejected(COPY) && is_running(ORIGINAL), "a stalled copy does not stop the original");
+    ok(is_rejected(COPY) && is_running(ORIGINAL), "a stalled copy stops, and not the original");
     myco_sim_free(world.sim);
 }
 
@@ -249,7 +253,8 @@ int main(void)
     test_isolated_copy(2, "told by a member");
     test_isolated_copy(1, "told by the original");
     test_copy_of_released_directory();
-    test_stalled_copy();
+    test_stalled_copy(COPY);
+    test_stalled_copy(ORIGINAL);
     test_moved_directory(MYCO_SIM_KILL, 2000);
     test_moved_directory(MYCO_SIM_POWER_LOSS, 6000);
     test_moved_cluster();

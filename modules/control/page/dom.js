@@ -78,6 +78,11 @@ export function keepPlace(element) {
   };
 }
 
+/** Moves the focus to the page's main area, where a key press activates nothing. */
+export function focusMain() {
+  document.querySelector("main")?.focus({ preventScroll: true });
+}
+
 /**
  * Replaces what is in an element.
  * @template {Element} T

@@ -1,6 +1,6 @@
 // A workflow: its picture, its text and its form are three views of one draft, always in step.
 
-import { h, fill, isNarrow } from "../dom.js";
+import { h, fill, focusMain, isNarrow } from "../dom.js";
 import { flowsWith } from "../flows.js";
 import { button, choose as chooser, failure, notAllowed, state, withCode } from "../parts/controls.js";
 import { attempt, copy, dialog, toast } from "../parts/dialog.js";
@@ -302,8 +302,7 @@ function build(place, draft, known, { query, keep, watch, leaving }) {
     pause.textContent = flow?.state === "paused" ? "Resume" : "Pause";
     send.hidden = !mayChange;
     if (send.dataset.held == null) send.disabled = !draft.plan.steps.length || !draft.isChanged;
-    // The next button must not get the focus, because it may discard the draft.
-    if (focused?.matches(":disabled, [hidden]")) document.querySelector("main")?.focus({ preventScroll: true });
+    if (focused?.matches(":disabled, [hidden]")) focusMain(); // The next button could discard the draft.
   }
 
   // ── In step ──

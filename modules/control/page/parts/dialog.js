@@ -1,6 +1,6 @@
 // What floats: dialogs, words at the bottom of the page, and commands to copy.
 
-import { h, fill, keepPlace, say } from "../dom.js";
+import { h, fill, focusMain, keepPlace, say } from "../dom.js";
 import { button, withCode } from "./controls.js";
 
 /**
@@ -90,7 +90,7 @@ export function ask(title, body, { no, yes, isDanger, kind, act }) {
 
 /** @param {Element | null} box */
 function removeToast(box) {
-  if (box?.contains(document.activeElement)) document.querySelector("main")?.focus({ preventScroll: true });
+  if (box?.contains(document.activeElement)) focusMain();
   box?.remove();
 }
 

@@ -341,18 +341,17 @@ static void run_hazelcast_round(const char *name, int threads, double *rate, dou
     *cpu_us = (cpu_us_of(hazelcast_pids) - used_us) / calls;
 }
 
-/* Prints one row with the CPU time per call in microseconds. It has no goal, so it returns true. */
+/* Prints each round's CPU time per call in microseconds. There is no goal, so it returns true. */
 static bool measure_in_turns(const struct operation *operation, int threads)
 {
-    double rate, cpus[ROUNDS_MAX];
     for (int round = 0; round < rounds; round++) {
+        double rate, cpu_us;
         char turn;
         if (read(4, &turn, 1) != 1) fail("the other release has exited");
-        run_round(operation, threads, false, &rate, &cpus[round]);
+        run_round(operation, threads, false, &rate, &cpu_us);
         if (write(3, &turn, 1) != 1) fail("the other release has exited");
+        printf("%s, %d thread%s\t%.5f\n", operation->name, threads, threads > 1 ? "s" : "", cpu_us);
     }
-    printf("%s, %d thread%s\t%.5f\n", operation->name, threads, threads > 1 ? "s" : "",
-        median(cpus, (size_t)rounds));
     return true;
 }
 

@@ -2,7 +2,7 @@
 # One side of scripts/bench/previous-release. TREE is the source of this release or of the previous one.
 #
 #   previous_release_side.sh prepare TREE BENCHMARK...    builds the benchmarks
-#   previous_release_side.sh run TREE BENCHMARK           prints a line "ROW<tab>CPU TIME" for each row, in any unit
+#   previous_release_side.sh run TREE BENCHMARK           prints a line "ROW<tab>CPU TIME" for each measurement, in any unit
 #
 # `run` is the first process of its own PID and network namespaces. So it collects the CPU time of all processes that
 # it starts, and both sides can use the same ports.
@@ -90,7 +90,7 @@ in_cluster() {
 }
 
 embedded_node() {
-  TAKES_TURNS=1 build/compared-embedded "$directory/servers/n0" "$port" "$1" 0 11 40 100 "${servers[*]}" | sed "s/^/n=$1 /"
+  TAKES_TURNS=1 build/compared-embedded "$directory/servers/n0" "$port" "$1" 0 61 10 100 "${servers[*]}" | sed "s/^/n=$1 /"
 }
 
 streams_cluster() {

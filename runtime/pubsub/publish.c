@@ -283,7 +283,7 @@ int myco_bus_publish_with(struct myco_bus *bus, const struct myco_msg *original,
     }
     MYCO_METRIC_ADD(bus->env->metrics, PUBLISHED, 1);
     size_t node_count = 0;
-    send_to_all_peers(bus, &msg, &node_count);
+    if (bus->targets.count) send_to_all_peers(bus, &msg, &node_count);
     myco__drop_remotely_served_choices(bus);
     myco__dedup_drop_duplicates(bus, msg.id);
     size_t local_count = bus->chosen.count;

@@ -32,17 +32,16 @@ static int check_token(
     return 0;
 }
 
-/* The fast path: returns true if the subject is valid and has no wildcard characters. */
+/* The fast path: returns true if a non-empty subject is valid and has no wildcard characters. */
 static bool is_valid_literal_subject(const unsigned char *text, size_t size)
 {
-    unsigned char prev_char = '.';
-    for (size_t i = 0; i < size; prev_char = text[i++]) {
+    for (size_t i = 0; i < size; i++) {
         unsigned char c = text[i];
-        if (c > '>' && c != 0x7f) continue;
-        if (c <= ' ' || c == '*' || c == '>' || c == 0x7f || (c == '.' && prev_char == '.'))
-            return false;
+        if (c > '>' && c < 0x7f) continue;
+        if (c <= ' ' || c == '*' || c == '>' || c == 0x7f) return false;
+        if (c == '.' && (i == 0 || text[i - 1] == '.')) return false;
     }
-    return prev_char != '.';
+    return text[size - 1] != '.';
 }
 
 int myco_subject_check_lenient(struct myco_slice subject, bool wildcards, struct myco_err *err)

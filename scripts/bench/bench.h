@@ -51,6 +51,31 @@ static inline double median(double *values, size_t count)
     return values[count / 2];
 }
 
+/* scripts/bench/previous-release sets TAKES_TURNS, and runs a benchmark of two releases in
+ * alternating rounds. A round starts when a byte arrives from file descriptor 4, and then passes
+ * it to file descriptor 3. The next three functions do nothing without the variable. */
+static inline bool takes_turns(void)
+{
+    return getenv("TAKES_TURNS") != NULL;
+}
+
+static inline void begin_turn(void)
+{
+    char turn;
+    if (takes_turns() && read(4, &turn, 1) != 1) fail("the other release has exited");
+}
+
+static inline void end_turn(void)
+{
+    if (takes_turns() && write(3, ".", 1) != 1) fail("the other release has exited");
+}
+
+/* Call this before median(), which changes the order of the rounds. */
+static inline void print_turns(const char *row, const double *times, int round_count)
+{
+    for (int i = 0; takes_turns() && i < round_count; i++) printf("%s\t%.5f\n", row, times[i]);
+}
+
 /* The raw limit: how many times a second so many bytes are appended to a file there and synced, one
  * after the other. */
 static inline double synced_appends(const char *folder, size_t size, uint64_t for_ns)

@@ -23,6 +23,7 @@
 
 static void report(const char *what, double *each_ns, int rounds)
 {
+    print_turns(what, each_ns, rounds);
     double ns = median(each_ns, rounds);
     printf("%-44s %8.1f ns   %6.2f M/s\n", what, ns, 1000 / ns);
 }
@@ -118,11 +119,13 @@ static void bench_match(unsigned patterns, int rounds)
     for (unsigned i = 0; i < 1024; i++) subject_make(subjects[i], i * 7919u % patterns);
     uint64_t found = 0;
     for (int round = 0; round < rounds; round++) {
+        begin_turn();
         uint64_t from = cpu_ns();
         for (unsigned i = 0; i < OPS; i++) {
             myco_trie_match(trie, myco_str(subjects[i % 1024]), count, &found);
         }
         each_ns[round] = (double)(cpu_ns() - from) / OPS;
+        end_turn();
     }
     if (found != (uint64_t)OPS * (unsigned)rounds) abort();
     snprintf(what, sizeof(what), "match, %u patterns", patterns);
@@ -172,6 +175,7 @@ static void bench_publish(struct bench *bench, unsigned subs, unsigned peers, in
     add_peers(bus, peers);
     myco__env_run_due_callbacks(&bench->env);
     for (int round = 0; round < rounds; round++) {
+        begin_turn();
         uint64_t from = cpu_ns();
         for (unsigned i = 0; i < OPS; i++) {
             myco_bus_publish(bus, myco_str("orders.7.created"), myco_bytes(data, SIZE),
@@ -180,6 +184,7 @@ static void bench_publish(struct bench *bench, unsigned subs, unsigned peers, in
             if (i % BATCH == BATCH - 1) myco__env_run_due_callbacks(&bench->env);
         }
         each_ns[round] = (double)(cpu_ns() - from) / OPS;
+        end_turn();
     }
     snprintf(what, sizeof(what), "publish to %u here, %u peers", subs, peers);
     report(what, each_ns, rounds);
@@ -193,11 +198,13 @@ static void bench_receive(struct bench *bench, unsigned subs, int rounds)
     char what[64];
     uint64_t before = bench->delivered;
     for (int round = 0; round < rounds; round++) {
+        begin_turn();
         uint64_t from = cpu_ns();
         for (unsigned i = 0; i < OPS; i++) {
             myco_bus_receive(bus, 2, MYCO_MESSAGE_PUBLISH, myco_buf_as_slice(&bench->kept));
         }
         each_ns[round] = (double)(cpu_ns() - from) / OPS;
+        end_turn();
     }
     if (bench->delivered - before != (uint64_t)OPS * subs * (unsigned)rounds) abort();
     snprintf(what, sizeof(what), "receive from a peer, %u here", subs);
@@ -237,6 +244,7 @@ static void bench_node(int rounds)
     for (int round = 0; round < rounds; round++) {
         ear.count = 0;
         __atomic_store_n(&ear.over, false, __ATOMIC_RELEASE);
+        begin_turn();
         uint64_t from = now_ns(), cpu_from = cpu_ns();
         for (unsigned i = 0; i < NODE_OPS; i++) {
             const struct myco_slice bytes = myco_bytes(data, SIZE);
@@ -248,6 +256,7 @@ static void bench_node(int rounds)
         while (!__atomic_load_n(&ear.over, __ATOMIC_ACQUIRE)) usleep(100);
         whole_ns[round] = (double)(now_ns() - from) / NODE_OPS;
         heard_ns[round] = (double)ear.loop_ns / NODE_OPS;
+        end_turn();
     }
     report("a node: published by a thread", said_ns, rounds);
     report("a node: heard on its loop", heard_ns, rounds);

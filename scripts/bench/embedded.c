@@ -6,8 +6,7 @@
  * If HAZELCAST_PIDS is set, the peer is HazelcastMember.java instead of Valkey. It receives
  * requests from file descriptor 3 and replies to file descriptor 4.
  *
- * If TAKES_TURNS is set, the peer is this program with another release of the library. A round
- * starts when a byte arrives from file descriptor 4, and then passes it to file descriptor 3.
+ * If TAKES_TURNS is set, the peer is this program with another release of the library: see bench.h.
  */
 #include <hiredis/hiredis.h>
 #include <math.h>
@@ -52,7 +51,7 @@ static int port, node_count, rounds, time_ms;
 static unsigned key_count;
 static double *zipf_sums;
 static char value[100];
-static bool takes_turns, has_valkey;
+static bool has_valkey;
 static atomic_bool is_over;
 
 static void check(int status, const struct myco_err *err)
@@ -346,10 +345,9 @@ static bool measure_in_turns(const struct operation *operation, int threads)
 {
     for (int round = 0; round < rounds; round++) {
         double rate, cpu_us;
-        char turn;
-        if (read(4, &turn, 1) != 1) fail("the other release has exited");
+        begin_turn();
         run_round(operation, threads, false, &rate, &cpu_us);
-        if (write(3, &turn, 1) != 1) fail("the other release has exited");
+        end_turn();
         printf("%s, %d thread%s\t%.5f\n", operation->name, threads, threads > 1 ? "s" : "", cpu_us);
     }
     return true;
@@ -358,7 +356,7 @@ static bool measure_in_turns(const struct operation *operation, int threads)
 /* Prints one row, and returns whether its goals were met. */
 static bool measure(const struct operation *operation, int threads, bool has_goals)
 {
-    if (takes_turns) return measure_in_turns(operation, threads);
+    if (takes_turns()) return measure_in_turns(operation, threads);
     double rates[2][ROUNDS_MAX], cpus[2][ROUNDS_MAX], rate[2], cpu[2];
     for (int round = 0; round < rounds; round++)
         for (int side = 0; side < 2; side++)
@@ -428,8 +426,7 @@ int main(int argc, char **argv)
     key_count = (unsigned)scale * LOAD_BATCH;
     server_pids = argv[8];
     hazelcast_pids = getenv("HAZELCAST_PIDS");
-    takes_turns = getenv("TAKES_TURNS") != NULL;
-    has_valkey = !hazelcast_pids && !takes_turns;
+    has_valkey = !hazelcast_pids && !takes_turns();
     const struct operation *all = hazelcast_pids ? hazelcast_operations : operations;
     size_t count = (hazelcast_pids ? sizeof hazelcast_operations : sizeof operations) / sizeof *all;
     size_t named = (size_t)argc - FIRST_OPERATION;

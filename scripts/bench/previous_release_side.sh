@@ -111,7 +111,7 @@ run() {
   count_cpu
   case $benchmark in
   batching) per_operation '^consensus.*: +([0-9]+) commands/s' bench "$TMPDIR" 3 ;;
-  bus) bench | sed -En 's|^(.*[^ ]) +([0-9.]+) ns +[0-9.]+ M/s$|\1\t\2|p' ;;
+  bus | table) TAKES_TURNS=1 bench 21 | grep $'\t' ;;
   clients) whole_run "200 starts" ignoring_goals bench 200 ;;
   elections) whole_run "whole run" ignoring_goals "$bin/mycorrizal" lua scripts/bench/elections.lua "$TMPDIR" "$bin" 10000 5 200 ;;
   embedded) for nodes in 1 3; do in_cluster $nodes embedded_node $nodes; done ;;
@@ -133,12 +133,6 @@ run() {
   journal) per_operation '^journal.*: +([0-9]+) /s in' bench "$TMPDIR" 3 ;;
   ordered) whole_run "whole run" bench 1000000 7 ;;
   streams) whole_run "whole run" in_cluster 1 streams_cluster ;;
-  table)
-    bench 5 | sed -En 's/^([0-9]+ keys): look-up .*, read ([0-9.]+) ns .*/read, \1\t\2/p
-      s/^goal +(get by the caller.*keys|many gets.*each) +([0-9.]+) ns.*/\1\t\2/p
-      s/^([0-9]+ keys[^:]*): get ([0-9.]+) ns.*/get, \1\t\2/p
-      s/^memory, (.*): put ([0-9]+) ns/put, \1\t\2/p'
-    ;;
   transport) bench 5 | sed -En 's/^CPU a round trip.* transport ([0-9.]+) .*/round trip\t\1/p' ;;
   turns) whole_run "whole run" bench "$TMPDIR" 64 100 ;;
   writes) per_operation '^mycorrizal.* ([0-9]+) puts/s' bench 3 1 ;;

@@ -306,7 +306,17 @@ static double measure(struct both *both, double (*gets)(struct both *both))
     seed++;
     for (uint32_t i = 0; i < GETS; i++)
         memcpy(both->asked[i], both->keys[myco_hash_mix(i, seed) % both->count], KEY_SIZE + 1);
-    return gets(both);
+    begin_turn();
+    double ns = gets(both);
+    end_turn();
+    return ns;
+}
+
+static void print_get_turns(const char *operation, uint32_t count, const double *ns, int rounds)
+{
+    char row[64];
+    snprintf(row, sizeof row, "%s, %u keys", operation, count);
+    print_turns(row, ns, rounds);
 }
 
 static void print_get(const double *ns, uint32_t count)
@@ -358,6 +368,12 @@ static void bench_get(struct myco *node, uint32_t count, int rounds)
         ns[TWO_GLIB][round] = measure(&both, read_glib_by_two);
 #endif
     }
+    print_get_turns("look-up", count, ns[FIND], rounds);
+    print_get_turns("read", count, ns[READ], rounds);
+    print_get_turns("get", count, ns[GET], rounds);
+    print_get_turns("get in batches", count, ns[GET_MANY], rounds);
+    print_get_turns("dependent gets", count, ns[FOLLOW], rounds);
+    print_get_turns("get by two threads", count, ns[TWO], rounds);
     for (int kind = 0; kind < KINDS; kind++) middle[kind] = median(ns[kind], (size_t)rounds);
     print_get(middle, count);
 #ifdef HAVE_GLIB
@@ -367,6 +383,25 @@ static void bench_get(struct myco *node, uint32_t count, int rounds)
     free(both.keys);
     free(both.asked);
     if (both.sum == 1) printf("\n");
+}
+
+/* Fills a new table in each round, for the comparison with the previous release. */
+static void bench_put(const char *row, uint64_t expires_ms, int rounds)
+{
+    struct both both;
+    double ns[ROUNDS_MAX];
+    init(&both, 100000);
+    for (int round = 0; round < rounds; round++) {
+        begin_turn();
+        uint64_t begin = cpu_ns();
+        fill_ours(&both, expires_ms);
+        ns[round] = (double)(cpu_ns() - begin) / both.count;
+        empty_ours(&both);
+        end_turn();
+    }
+    print_turns(row, ns, rounds);
+    free(both.keys);
+    free(both.asked);
 }
 
 /* ── Memory ──────────────────────────────────────────────────────────────────────────────────── */
@@ -496,10 +531,15 @@ int main(int argc, char **argv)
     int rounds = argc > 1 ? atoi(argv[1]) : 21;
     double redis = argc > 2 ? atof(argv[2]) : 0;
     if (rounds < 1 || rounds > ROUNDS_MAX) rounds = 21;
-    bench_memory(1000000, false, redis);
-    bench_memory(1000000, true, redis);
-    bench_longest(1000000);
-    bench_churn(500000);
+    if (takes_turns()) {
+        bench_put("put", 0, rounds);
+        bench_put("put with a TTL", UINT64_C(1900000000000), rounds);
+    } else {
+        bench_memory(1000000, false, redis);
+        bench_memory(1000000, true, redis);
+        bench_longest(1000000);
+        bench_churn(500000);
+    }
     struct myco *node = node_open("bench", 1, NULL);
     node_ready(node);
     bench_get(node, 1000, rounds);
